@@ -8,6 +8,8 @@ use nix::libc::SIGINT;
 
 use crate::endpoints::word_error;
 
+/// The job has started within its interval, and that run is not known to have failed.
+pub(crate) const STARTED: u8 = 121;
 /// Another process holds the lease, or a job has not run and somebody should know.
 pub(crate) const HELD: u8 = 122;
 /// The lease was lost.
@@ -25,6 +27,8 @@ pub(crate) const SHORT_HELP: &str =
 pub(crate) const HELP: &str = "\
 Exit status:
   That of COMMAND, or 128 and the number of the signal that ended it. Otherwise:
+  121  COMMAND did not run: with --min-interval, the job has started already,
+       and may still be running; do not retry
   122  COMMAND did not run: another process holds the lease; or with
        --min-interval, the last start is unknown, or that run has failed
   124  the lease could not be renewed, or was revoked, so COMMAND was stopped,

@@ -47,7 +47,7 @@ pub(crate) enum MembersCommand {
     New(FirstSet),
     /// Spread the names over several sets in a Redis Cluster, or go back to one
     ///
-    /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be repeated or skipped. With several sets, TTLs longer
+    /// All leases end, none is granted until a quarantine of about 31 s has passed, whatever the TTL is, and a scheduled job may be skipped. With several sets, TTLs longer
     /// than 20 s fail. Clients need no restart. If the command is interrupted, run it again.
     ///
     /// The new sets do not inherit the longest TTL, so pass --max-ttl again. The command refuses primaries whose clocks
@@ -83,8 +83,8 @@ pub(crate) enum MembersCommand {
     },
     /// Replace, add or remove endpoints, or change the longest TTL, by moving everything to a new set
     ///
-    /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be repeated or
-    /// skipped; if a single set keeps its members, it may only be skipped. Several sets become fewer if primaries are missing.
+    /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be skipped.
+    /// Several sets become fewer if primaries are missing.
     /// If the command is interrupted, run it again. If a move to another list has ended, running it again ends no lease.
     ///
     /// The servers save their data, so that a restart cannot bring the old set back. If one cannot write to its disk,
@@ -117,7 +117,7 @@ pub(crate) enum MembersCommand {
     /// keeps all other data of the servers. It also ends a declaration by `members new`.
     ///
     /// A single endpoint with a copy of another one's data gives up that endpoint's place, and clients restore its own.
-    /// Otherwise all leases end, the endpoints need a new set, and a scheduled job may be repeated or skipped. If a member
+    /// Otherwise all leases end, the endpoints need a new set, and a scheduled job may be skipped. If a member
     /// that is not listed still runs, it keeps voting in the old set, and two processes could hold the same lease.
     Forget(Endpoints),
 }

@@ -7,12 +7,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::{Args, ValueEnum};
-use futures::future::OptionFuture;
 use leasehold::internal::admin;
 use leasehold::internal::terminal::{log, print_error};
 use leasehold::internal::time_argument;
-use leasehold::internal::{check_start, request_now};
-use leasehold::{AcquireError, Client, LeaseRequest, OnUnknown};
+use leasehold::internal::{check_start, naming_holder, request_now, run_failure};
+use leasehold::{AcquireError, Client, ClientBuilder, LeaseRequest, OnUnknown};
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::Endpoints;
@@ -47,9 +46,12 @@ pub(crate) struct RunArgs {
     /// The call then also fails during a quarantine, which a wait of a minute outlasts.
     #[arg(short, long, conflicts_with = "wait")]
     nonblock: bool,
-    /// The exit status if another process holds the lease
-    #[arg(short = 'E', long, value_name = "STATUS", default_value_t = exit::HELD)]
-    conflict_exit_code: u8,
+    /// The exit status if another process holds the lease, or the job has started or may have [default: 122; 121 if the job
+    /// has started]
+    ///
+    /// A call after a failed run exits with 122 in any case.
+    #[arg(short = 'E', long, value_name = "STATUS")]
+    conflict_exit_code: Option<u8>,
     /// How long others wait after this machine crashes [default: 10s]
     #[arg(long, value_name = "TIME", value_parser = time_argument::or_seconds)]
     ttl: Option<Duration>,
@@ -57,10 +59,11 @@ pub(crate) struct RunArgs {
     /// schedule's period
     ///
     /// AN INTERVAL AS LONG AS THE SCHEDULE'S PERIOD WOULD SKIP EVERY OTHER RUN. For a nightly job, use 1h. A refused call
-    /// runs nothing. It exits with 122 if the run that has started has failed, and otherwise with 0.
+    /// runs nothing. It exits with 122 if the run that has started has failed, and otherwise silently with 121.
     ///
     /// A run that has lost its lease without recording an end counts as failed. A machine that only loses the race
-    /// for the job exits with 0, also with --nonblock.
+    /// for the job exits with 121, also with --nonblock. Whatever retries on failure must take 121 as success, or it runs the
+    /// job again once the interval is over.
     ///
     /// If this machine cannot start the program, no start is recorded, so another machine can run the job. Under -c or
     /// `timeout`, that program is the shell or `timeout`, so the start counts.
@@ -91,7 +94,7 @@ pub(crate) struct RunArgs {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Unknown {
-    /// Run COMMAND, perhaps a second time; for jobs that are safe to repeat
+    /// Run COMMAND, perhaps a second time; for jobs that are safe to repeat, and to make up for a skipped run
     Run,
     /// Say why, and exit with the status for a held lease
     Skip,
@@ -134,6 +137,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
         }
         outcome => outcome,
     };
+    let held_status = args.conflict_exit_code.unwrap_or(exit::HELD);
     let status = match outcome {
         Ok(work) => {
             if work.status != 0 {
@@ -146,27 +150,30 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             }
             work.status
         }
-        Err(error @ AcquireError::AlreadyStarted { fencing_token, .. }) => {
-            let failed =
-                OptionFuture::from(fencing_token.map(|token| admin::failed_run(&client, &args.name, token)))
-                    .await
-                    .flatten();
-            failed.iter().for_each(|run| tell_failure(&args.name, run));
+        Err(error @ AcquireError::AlreadyStarted { .. }) => {
             // Print this only for people, because cron would mail it.
             if io::stderr().is_terminal() {
-                if failed.is_none() {
-                    log!("{error}");
-                }
-                let status = admin::status(&builder, Some(&args.name), 1).await;
-                if let Some(lease) = status.as_ref().ok().and_then(|status| status.leases.first()) {
-                    status::print_run(lease, print_error);
-                }
+                log!("{error}");
+                show_last_run(&builder, &args.name).await;
             }
-            if failed.is_some() { exit::HELD } else { 0 }
+            args.conflict_exit_code.unwrap_or(exit::STARTED)
+        }
+        Err(AcquireError::RunFailed { name, fencing_token, runner, exit_status, .. }) => {
+            let started = SystemTime::UNIX_EPOCH + Duration::from_micros(fencing_token.get());
+            log!(
+                "job {name:?} is not started again within its interval, although its run of {} by {runner} {}. Check how far that \
+                 got. To run it again, stop all retries, and then run it once with --min-interval 1s",
+                status::timestamp(started),
+                run_failure(exit_status)
+            );
+            if io::stderr().is_terminal() {
+                show_last_run(&builder, &args.name).await;
+            }
+            exit::HELD
         }
         Err(AcquireError::StartUnknown { name, cause, left, was_first_request, .. }) => {
             tell_doubt(&name, &cause, left, was_first_request);
-            args.conflict_exit_code
+            held_status
         }
         Err(AcquireError::Held { name, .. }) if plan.is_scheduled => {
             let holder = holder.map_or_else(|| "an unknown client".to_owned(), |holder| holder.to_string());
@@ -174,11 +181,11 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
                 "this run of job {name:?} is skipped, because its lease was still held by {holder}{}",
                 own_lease(&args.name)
             );
-            args.conflict_exit_code
+            held_status
         }
         Err(error @ AcquireError::Held { .. }) => {
-            log!("{error}{}", own_lease(&args.name));
-            args.conflict_exit_code
+            log!("{}{}", naming_holder(&client, &error).await, own_lease(&args.name));
+            held_status
         }
         Err(error) => return Err(error.into()),
     };
@@ -187,18 +194,11 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
     Ok(status)
 }
 
-/// A retry must not pass for a success.
-fn tell_failure(name: &str, run: &admin::JobRun) {
-    let end = run.end.map_or_else(
-        || "has lost its lease, and recorded no end".to_owned(),
-        |(_, status)| format!("has failed with status {status}"),
-    );
-    log!(
-        "job {name:?} is not started again within its interval, although its run of {} by {} {end}. Check how far that got, and \
-         then run it without --min-interval",
-        status::timestamp(run.started),
-        run.runner
-    );
+async fn show_last_run(builder: &ClientBuilder, name: &str) {
+    let status = admin::status(builder, Some(name), 1).await;
+    if let Some(lease) = status.as_ref().ok().and_then(|status| status.leases.first()) {
+        status::print_run(lease, print_error);
+    }
 }
 
 fn tell_doubt(name: &str, cause: &str, left: Duration, was_first_request: bool) {
@@ -217,7 +217,7 @@ fn tell_doubt(name: &str, cause: &str, left: Duration, was_first_request: bool) 
     };
     log!(
         "job {name:?} is skipped, because it may have started already: {cause}. {end}. To run it by hand, wait until every \
-         machine's call has ended, check that it has not run, and leave out --min-interval{line}"
+         machine's call has ended, check that it has not run, and run its own line once with --on-unknown run{line}"
     );
 }
 

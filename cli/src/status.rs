@@ -155,7 +155,7 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
     let Some(run) = &lease.last_run else { return };
     print(format_args!("  last run     {} ({} ago)", timestamp(run.started), about(age(run.started))));
     print(format_args!("  by           {}", run.runner));
-    // The library's jobs record no end, so a missing one does not mean that the job was interrupted.
+    // A lease that is only dropped records no end, so a missing one need not mean that the job was interrupted.
     let end = match run.end {
         Some((ended, status)) => {
             format!(
@@ -170,17 +170,18 @@ pub(crate) fn print_run(lease: &LeaseReport, print: fn(Arguments<'_>)) {
         None if has_left(run, lease) => {
             "no longer running; no end was recorded, so it may have finished or crashed".to_owned()
         }
-        None => "unknown: it may still be running, and only `leasehold run` records an end".to_owned(),
+        None => "unknown: it may still be running".to_owned(),
     };
     print(format_args!("  ended        {end}"));
-    match lease.next_start {
-        Some(Duration::ZERO) => print(format_args!("  next start   that run no longer blocks one")),
-        Some(left) => print(format_args!("  next start   in {} at the earliest", about(left))),
-        None => {}
+    if let Some(left) = lease.next_start {
+        print(format_args!(
+            "  next start   in {} at the earliest, except with a shorter --min-interval",
+            about(left)
+        ));
     }
-    print(format_args!("  not shown    runs without --min-interval, such as a rerun by hand"));
+    print(format_args!("  not shown    runs without --min-interval"));
     print(format_args!(
-        "  once more    first check that the work is not done yet, then leave out --min-interval"
+        "  once more    first check that the work is not done yet, stop all retries, then use --min-interval 1s"
     ));
 }
 

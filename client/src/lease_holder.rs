@@ -73,7 +73,7 @@ impl Client {
 }
 
 /// Asks all endpoints, and returns as soon as the others cannot change the answer.
-async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
+pub(crate) async fn read_holder(set: &Set, name: &LeaseName) -> Result<Option<LeaseHolder>, HolderError> {
     let (endpoints, mut majority) = (set.status(), set.majority());
     let mut records = vec![None; endpoints.len()];
     let mut reasons = Vec::new();

@@ -95,7 +95,9 @@ impl From<&AcquireError> for AcquisitionOutcome {
             AcquireError::NoQuorum { .. } => Self::NoQuorum,
             AcquireError::ValidityExhausted { .. } => Self::ValidityExhausted,
             AcquireError::Overloaded { .. } => Self::Overloaded,
-            AcquireError::AlreadyStarted { .. } | AcquireError::StartUnknown { .. } => Self::Skipped,
+            AcquireError::AlreadyStarted { .. }
+            | AcquireError::RunFailed { .. }
+            | AcquireError::StartUnknown { .. } => Self::Skipped,
             AcquireError::Name(_)
             | AcquireError::Config(_)
             | AcquireError::TtlTooLong { .. }

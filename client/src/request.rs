@@ -11,7 +11,7 @@ use crate::acquirer::Acquirer;
 use crate::error::{AcquireError, ConfigError, HOLDERS_MAX, NAMES_MAX};
 use crate::lease::{Lease, LeaseHandle};
 use crate::recipes::holders::take_slot;
-use crate::recipes::schedule::{self, OnUnknown, Schedule, StartGate, take_to_start};
+use crate::recipes::schedule::{self, OnUnknown, Schedule, take_job};
 use crate::recipes::several_names::{Names, take_all};
 use crate::recipes::slot_queue::SlotQueues;
 use crate::runtime::router::Router;
@@ -36,8 +36,6 @@ pub struct LeaseRequest {
     on_unknown: OnUnknown,
     /// When the job was due, if the caller has waited for endpoints since.
     pub(crate) asked: Option<Moment>,
-    /// Whether the caller records how the job ends.
-    pub(crate) records_end: bool,
 }
 
 impl LeaseRequest {
@@ -52,7 +50,6 @@ impl LeaseRequest {
             min_interval: None,
             on_unknown: OnUnknown::default(),
             asked: None,
-            records_end: false,
         }
     }
 
@@ -180,8 +177,12 @@ impl LeaseRequest {
     }
 
     /// For scheduled jobs: grants the lease unless the job has started within this time, which is 1 s to 31 days. Otherwise
-    /// the caller gets [`AcquireError::AlreadyStarted`], even if the job was short, failed or crashed. So does a caller that was
+    /// the caller gets [`AcquireError::AlreadyStarted`], however short the job was. So does a caller that was
     /// waiting when another machine started the job.
+    ///
+    /// If that run has failed, the caller gets [`AcquireError::RunFailed`] instead. A run fails if its work panics, is cancelled
+    /// under [`run`](Self::run), or loses its lease, as in a crash. **If your work returns an error, call
+    /// [`mark_failed`](LeaseHandle::mark_failed).** A [`Lease`] that is only dropped records neither a failure nor a success.
     ///
     /// **An interval as long as the schedule's period would skip every other run.** Add the [`wait`](Self::wait) to how late a
     /// machine can be. Choose an interval that is longer than that sum, and shorter than the schedule's shortest gap minus that
@@ -204,9 +205,12 @@ impl LeaseRequest {
     /// # let locks = leasehold::Client::builder().memory(&endpoints).connect().await?;
     /// use leasehold::{AcquireError, RunOutcome};
     ///
+    /// # async fn write_report() -> std::io::Result<()> { Ok(()) }
     /// // Each machine runs this at midnight.
-    /// match locks.lease("report").min_interval(Duration::from_secs(3_600)).run(|_| async { /* work */ }).await {
-    ///     Ok(RunOutcome::Done { .. }) | Err(AcquireError::AlreadyStarted { .. }) => {}
+    /// let report = locks.lease("report").min_interval(Duration::from_secs(3_600));
+    /// match report.run(async |lease| write_report().await.inspect_err(|_| lease.mark_failed())).await {
+    ///     Ok(RunOutcome::Done { value, .. }) => value?,
+    ///     Err(AcquireError::AlreadyStarted { .. }) => {}
     ///     Ok(RunOutcome::Lost(reason)) => return Err(format!("the report may be unfinished: {reason}").into()),
     ///     Err(error) => return Err(error.into()),
     /// }
@@ -235,9 +239,9 @@ impl LeaseRequest {
     }
 
     fn schedule(&self) -> Option<Schedule> {
-        let (interval, on_unknown, records_end) = (self.min_interval?, self.on_unknown, self.records_end);
+        let (interval, on_unknown) = (self.min_interval?, self.on_unknown);
         let asked = self.asked.unwrap_or_else(|| self.acquirer.router.common.now());
-        Some(Schedule { interval, on_unknown, asked, records_end })
+        Some(Schedule { interval, on_unknown, asked })
     }
 
     /// Fails if this is a scheduled job that has started already. It takes no lease.
@@ -288,9 +292,7 @@ impl LeaseRequest {
                     ))
                     .await
                 }
-                Some(schedule) => {
-                    Box::pin(take_to_start(acquirer, &names, schedule, wait, &StartGate::default())).await
-                }
+                Some(schedule) => Box::pin(take_job(acquirer, &names, schedule, wait)).await,
                 None if !names.others.is_empty() => Box::pin(take_all(acquirer, &names, wait)).await,
                 None => acquirer.take_name(&names.first, wait, Duration::ZERO).await,
             }

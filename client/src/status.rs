@@ -14,9 +14,9 @@ use crate::error::ReasonKind;
 /// Says what it costs that the endpoint with this label may evict keys.
 pub(crate) fn cost_of_cache(policy: &str, label: &str) -> String {
     let cost = if label.starts_with(SLOT) {
-        "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be repeated"
+        "leases are safe there, but it serves a quarantine whenever it evicts its record, and a scheduled job may be skipped"
     } else {
-        "leases are safe there, but its memory limits their number, and a scheduled job may be repeated"
+        "leases are safe there, but its memory limits their number, and a scheduled job may be skipped"
     };
     format!("it may evict keys (maxmemory-policy {policy}): {cost}")
 }

@@ -67,7 +67,7 @@ async fn lines_have_their_level_module_and_fields_and_are_written_when_shutdown_
     client.lease("job").try_acquire().await.unwrap_err();
     let changed = format!(
         "to restore it, run `leasehold members move --max-ttl 30 --endpoints {}` (this ends all leases, and a scheduled job may be \
-         repeated or skipped) old_ttl_ms=30000 new_ttl_ms=20000",
+         skipped) old_ttl_ms=30000 new_ttl_ms=20000",
         servers.urls().join(",")
     );
     common::eventually("the set's new longest TTL is logged", || log.text().contains(&changed)).await;

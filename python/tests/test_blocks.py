@@ -108,3 +108,10 @@ def test_a_request_serves_one_block_at_a_time(locks: Client) -> None:
 def test_a_wrong_request_is_a_config_error(locks: Client, name: str, options: dict[str, Any]) -> None:
     with pytest.raises(ConfigError), locks.lease(name, **options):
         pass
+
+
+def test_a_refusal_names_the_holder_once(locks: Client) -> None:
+    other = Client(request_timeout=4, connect_timeout=30)
+    with locks.lease("job"), pytest.raises(Held) as refusal, other.lease("job", wait=1):
+        pass
+    assert "is held by shop on " in str(refusal.value) and str(refusal.value).count("held by") == 1

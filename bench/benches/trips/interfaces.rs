@@ -142,6 +142,7 @@ impl Session<'_> {
                     .env("LEASEHOLD_ENDPOINTS", urls.join(","))
                     .output()?;
                 let is_expected = match output.status.code() {
+                    Some(121) => step.contains("--min-interval") && !step.contains("--on-unknown"),
                     Some(122) => step.contains("--nonblock"),
                     // It has found the server that hangs.
                     Some(1) => step == "doctor",

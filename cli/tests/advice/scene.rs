@@ -165,7 +165,7 @@ impl Scene {
         }
         std::thread::sleep(due.saturating_duration_since(Instant::now()));
         let calls = [(); 2].map(|()| leasehold(DUE_JOB, &urls));
-        if calls != [(true, "ran\n".to_owned()), (true, String::new())] {
+        if calls != [(true, "ran\n".to_owned()), (false, String::new())] {
             return Err(format!("the due job did not run once: {calls:?}\n{}", self.read));
         }
         self.end(&urls)
@@ -201,8 +201,9 @@ impl Scene {
         self.record(self.runtime.block_on(take(NAME)).map_err(no_grant)?);
         let history = std::mem::take(&mut *self.history.lock().unwrap());
         history.judge().map_err(|violation| violation.0)?;
-        if has_repeated && !self.read.contains("may be repeated") {
-            return Err("the job ran twice, and nothing had said that it might".to_owned());
+        // This job runs where the default skips it.
+        if has_repeated && !self.read.contains("may be skipped") {
+            return Err("the job ran twice, and nothing had said that its start might be unknown".to_owned());
         }
         Ok(history)
     }
@@ -262,9 +263,10 @@ async fn hold(client: usize, lease: Lease, history: Arc<Mutex<History>>, is_over
 }
 
 fn runs_job(urls: &str) -> bool {
-    let (has_succeeded, told) = leasehold(JOB, urls);
-    assert!(has_succeeded, "{told}");
-    told.lines().any(|line| line == "ran")
+    let output = command(JOB, urls).output().unwrap();
+    let has_run = output.stdout == b"ran\n";
+    assert_eq!(output.status.code(), Some(if has_run { 0 } else { 121 }), "{output:?}");
+    has_run
 }
 
 /// `leasehold` with these words and endpoints.

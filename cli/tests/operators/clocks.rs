@@ -123,7 +123,7 @@ fn doctor_shortens_a_start_that_a_step_back_has_prolonged() {
     shell.ok("doctor").has("its clock was ahead at the last start of job \"report\"");
     shell.ok("doctor").lacks("its clock was ahead");
 
-    shell.ok(JOB).lacks("ran");
+    shell.exits(121, JOB).lacks("ran");
     step([&server], 660_000);
     shell.ok(JOB).has("ran");
 }

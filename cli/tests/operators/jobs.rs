@@ -25,7 +25,8 @@ async fn a_run_without_an_end_is_not_called_running_once_it_has_left_its_lease()
     let during = (0..100).map(|_| status()).find(|shown| shown.contains("last run")).unwrap();
     assert!(during.contains("ended        not yet: it is running") && !during.contains(GONE), "{during}");
 
-    lease.release().await.unwrap();
+    drop(lease);
+    client.lease("payout").acquire().await.unwrap().release().await.unwrap();
     let program = env!("CARGO_BIN_EXE_leasehold");
     let before_rerun = status();
     let during_rerun = text(&leasehold(&["run", "payout", "--", program, "status", "payout"], &urls));

@@ -7,9 +7,21 @@ use crate::{leasehold, text};
 
 /// Runs a command that must succeed. Returns its output.
 fn run(words: &str, urls: &str) -> String {
+    let (status, told) = call(words, urls);
+    assert_eq!(status, Some(0), "{words}: {told}");
+    told
+}
+
+/// The exit status and the output of a call.
+fn call(words: &str, urls: &str) -> (Option<i32>, String) {
     let output = leasehold(&Vec::from_iter(words.split(' ')), urls);
-    assert!(output.status.success(), "{words}: {}", text(&output));
-    text(&output)
+    (output.status.code(), text(&output))
+}
+
+fn assert_both_are_refused(urls: &str) {
+    for job in [JOB, WITH_INTERVAL] {
+        assert_eq!(call(job, urls), (Some(121), String::new()), "{job}");
+    }
 }
 
 const JOB: &str = "run payout --min-interval 1d --ttl 2s --wait 1m -- echo ran";
@@ -36,7 +48,7 @@ fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
         servers.server(index).restart(Data::Discard).unwrap();
         run("doctor --wait", &urls);
     }
-    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
+    assert_both_are_refused(&urls);
     let status = run("status payout", &urls);
     assert!(
         status.contains("with status 0")
@@ -55,7 +67,7 @@ fn restarted_caches_copy_what_they_have_loaded_and_a_job_prints_no_warning() {
     }
     assert!(run("doctor --wait", &urls).contains("may evict"));
     servers.servers().iter().for_each(|server| server.evict_all().unwrap());
-    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &urls)), [""; 2]);
+    assert_both_are_refused(&urls);
 }
 
 #[test]
@@ -64,9 +76,9 @@ fn a_move_takes_the_records_along_even_those_that_were_evicted() {
     old.servers().iter().for_each(|server| server.evict_all().unwrap());
     let to = new.urls().join(",");
     let told = run(&format!("members move --max-ttl 2 --to {to}"), &from);
-    assert!(!told.contains("may be repeated"), "{told}");
+    assert!(!told.contains("may be skipped"), "{told}");
     assert!(new.servers().iter().all(|server| left_ms(server, "started:payout") > 0));
-    assert_eq!([JOB, WITH_INTERVAL].map(|job| run(job, &to)), [""; 2]);
+    assert_both_are_refused(&to);
 }
 
 #[test]
@@ -94,7 +106,7 @@ fn a_job_whose_last_start_is_unknown_is_skipped_with_the_cause_its_end_and_the_w
         let told = text(&skipped);
         assert_eq!(skipped.status.code(), Some(122), "{told}");
         assert!(
-            ["(it restarted", "lasts until 20", "leave out --min-interval"]
+            ["(it restarted", "lasts until 20", "its own line once with --on-unknown run"]
                 .iter()
                 .all(|part| told.contains(part)),
             "{told}"
@@ -106,17 +118,22 @@ fn a_job_whose_last_start_is_unknown_is_skipped_with_the_cause_its_end_and_the_w
         told.starts_with("ran\n") && told.contains("may have started in this interval already"),
         "{told}"
     );
+    assert_eq!(call(JOB, &urls), (Some(121), String::new()), "a late retry");
 }
 
 #[test]
-fn machines_that_lose_the_race_with_nonblock_exit_with_0_but_not_beside_a_plain_holder() {
+fn machines_that_lose_the_race_with_nonblock_exit_with_121_but_not_beside_a_plain_holder() {
     let (_servers, urls) = started(ServerOptions::default());
     for job in 0..5 {
         let words = format!("run job-{job} --min-interval 1d --nonblock -- echo ran");
-        let outputs = std::thread::scope(|scope| {
-            [(); 3].map(|()| scope.spawn(|| run(&words, &urls))).map(|call| call.join().unwrap())
+        let mut calls = std::thread::scope(|scope| {
+            [(); 3].map(|()| scope.spawn(|| call(&words, &urls))).map(|call| call.join().unwrap())
         });
-        assert_eq!(outputs.concat(), "ran\n");
+        calls.sort();
+        assert_eq!(
+            calls,
+            [(0, "ran\n"), (121, ""), (121, "")].map(|(status, told)| (Some(status), told.to_owned()))
+        );
     }
     let program = env!("CARGO_BIN_EXE_leasehold");
     let beside = format!("run other -- {program} run other --min-interval 1d --nonblock -- true");

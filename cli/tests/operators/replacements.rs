@@ -58,7 +58,7 @@ fn nothing_restores_an_empty_majority_until_the_operator_says_that_the_old_serve
     assert_eq!(set.count(" set=- "), 2);
 
     let moved = succeed(advised(&told).strip_prefix("leasehold ").unwrap(), urls);
-    assert!(moved.contains("may be repeated") && moved.contains("keep any former servers of"), "{moved}");
+    assert!(moved.contains("may be skipped") && moved.contains("keep any former servers of"), "{moved}");
     assert_eq!(set.count("started=1"), 2);
     assert!(set.new.servers()[1..].iter().all(|server| server.says("GET lh:started:report", "period=")));
 }

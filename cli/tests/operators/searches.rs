@@ -132,7 +132,7 @@ fn a_move_says_when_its_link_is_too_slow_for_a_job_and_copies_the_others() {
     succeed("run seldom --min-interval 1d -- true", &old.url());
     link.begin(LinkDirection::Both, LinkFault::Latency(Delay::Constant(Duration::from_millis(150))));
     let told = succeed(&format!("members move --to {}", link.url()), &old.url());
-    assert!(told.contains("may be repeated") && told.contains("too long for the interval"), "{told}");
+    assert!(told.contains("may be skipped") && told.contains("too long for the interval"), "{told}");
     assert!(new.says("GET lh:started:seldom", "period=") && !new.says("GET lh:started:often", "period="));
 }
 

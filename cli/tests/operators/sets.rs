@@ -58,9 +58,9 @@ fn spreading_says_its_price_and_names_the_way_out_of_each_refusal() {
     expect("members spread --sets 2 --max-ttl 5", false, "noeviction");
     expect("members move --max-ttl 5", true, "leaves 1 of 2 sets");
     set_policy("noeviction");
-    expect("members spread --sets 2", true, "may be repeated or skipped");
-    expect("members move --max-ttl 6", true, "may be repeated or skipped");
-    expect("members spread --sets 1", true, "may be repeated or skipped");
+    expect("members spread --sets 2", true, "may be skipped");
+    expect("members move --max-ttl 6", true, "may be skipped");
+    expect("members spread --sets 1", true, "may be skipped");
 }
 
 #[test]

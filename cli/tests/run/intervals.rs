@@ -18,17 +18,28 @@ fn plant_start(scene: &Scene, age_s: u64, lifetime_s: u64) {
 }
 
 #[test]
-fn one_machine_runs_the_job_and_the_others_say_nothing() {
+fn one_machine_runs_the_job_and_its_next_step_and_the_others_say_nothing() {
     let scene = Scene::new();
     for (name, options) in [("waiting", ""), ("hurried", "--nonblock")] {
         let script = format!(
-            "for machine in 1 2 3; do leasehold run {name} --min-interval 1h {options} -- echo ran & jobs+=($!); done
-             for job in ${{jobs[@]}}; do wait $job; done"
+            "for machine in 1 2 3; do
+                 (leasehold run {name} --min-interval 1h {options} -- echo ran && echo next || echo $? >>{name}) &
+             done; wait"
         );
-        assert_eq!(scene.run(&script), (0, "ran\n".to_owned()), "{options}");
+        assert_eq!(scene.run(&script), (0, "ran\nnext\n".to_owned()), "{options}");
+        assert_eq!(scene.read(name), "121\n121\n");
     }
     let shown = scene.run("leasehold status waiting").1;
     assert!(shown.contains("with status 0") && shown.contains("next start   in 1 h at"), "{shown}");
+}
+
+#[test]
+fn the_conflict_exit_code_replaces_121() {
+    let scene = Scene::new();
+    plant_start(&scene, 60, 3_600);
+    for status in [0, 122] {
+        assert_eq!(scene.run(&format!("{NIGHTLY} -E {status} -- echo ran")), (status, String::new()));
+    }
 }
 
 #[test]
@@ -38,9 +49,9 @@ fn the_age_of_the_last_start_decides_and_a_near_miss_is_told_without_a_terminal(
         plant_start(&scene, age_min * 60, 77_760);
         scene.run(&format!("{NIGHTLY} -- echo ran"))
     };
-    assert_eq!(call(55), (0, String::new()));
+    assert_eq!(call(55), (121, String::new()));
     let (status, said) = call(58);
-    assert!(status == 0 && said.lines().count() == 1 && said.contains("skips every other run"), "{said}");
+    assert!(status == 121 && said.lines().count() == 1 && said.contains("skips every other run"), "{said}");
     assert_eq!(call(61), (0, "ran\n".to_owned()));
 }
 
@@ -67,7 +78,7 @@ fn a_call_that_connects_for_longer_than_its_interval_does_not_know_the_last_star
     for said in [scene.read("run"), scene.read("skip")] {
         assert!(said.contains("could not read its last start for longer than its interval"), "{said}");
     }
-    assert!(scene.read("skip").contains("leave out --min-interval"));
+    assert!(scene.read("skip").contains("its own line once with --on-unknown run"));
 }
 
 #[test]

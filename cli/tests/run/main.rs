@@ -20,6 +20,7 @@ mod sessions;
 mod shell;
 mod signals;
 mod statuses;
+mod supervisors;
 mod support;
 #[cfg(target_os = "linux")]
 mod terminal;

@@ -10,7 +10,7 @@ use crate::support::Scene;
 fn starts(scene: &Scene, options: &str) -> usize {
     let script = format!(
         "for delay in 0 0.3 0.9; do (sleep $delay; leasehold run report {options} -- sh -c 'echo ran >>log') & done
-         for job in $(jobs -p); do wait $job; done"
+         for job in $(jobs -p); do wait $job || test $? = 121; done"
     );
     let before = scene.read("log").lines().count();
     assert_eq!(scene.run(&script), (0, String::new()), "{options}");

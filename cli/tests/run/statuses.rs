@@ -21,7 +21,7 @@ fn each_end_has_its_status() {
         ("leasehold doctor --wait 500000000000", 0, ""),
         ("leasehold run job", 125, "COMMAND"),
         ("leasehold run job -- leasehold run job -n -- true", 122, "already runs under that lease"),
-        ("leasehold run job -- leasehold run job -n -E 1 -- true", 1, "held by another"),
+        ("leasehold run job -- leasehold run job -n -E 1 -- true", 1, "is held by leasehold on "),
         ("leasehold run job -- leasehold run job -w 2s -- true", 122, "already runs under that lease"),
         ("env -u LEASEHOLD_ENDPOINTS leasehold run job -- true", 125, "LEASEHOLD_ENDPOINTS"),
         ("leasehold run ${EMPTY-} -- nice true", 125, "would be called \"nice\""),

@@ -64,7 +64,7 @@ fn people_are_told_who_ran_a_job() {
         "leasehold run report --min-interval 1h -- false; leasehold run report --min-interval 1h -- true";
     let shown = type_into(&scene, script, &[]);
     assert!(
-        shown.contains("by           false on ") && shown.contains("leave out --min-interval"),
+        shown.contains("by           false on ") && shown.contains("then use --min-interval 1s"),
         "{shown}"
     );
 }

@@ -44,7 +44,7 @@ impl Servers {
         let replies =
             join_all(self.endpoints.iter().map(|endpoint| endpoint.read(key.clone(), self.timeout_ms)));
         let runs = replies.await.into_iter().filter_map(|reply| JobRun::parse(&reply.ok()??));
-        runs.max_by_key(|run| (run.started, run.end))
+        runs.max_by_key(|run| (run.started, run.end, !run.awaits_end))
     }
 
     /// How long until a job may start again, if its records have a mark.
@@ -147,7 +147,7 @@ impl Origins {
                 error => error.trouble(),
             };
             format!(
-                "a scheduled job may be repeated in its next period, because not all records were carried over: {label}: {}",
+                "a scheduled job may be skipped in its next interval, because not all records were carried over: {label}: {}",
                 cause.worded(&new.reader)
             )
         })

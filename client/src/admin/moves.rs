@@ -19,8 +19,8 @@ use super::{AdminError, Failure, Operator};
 use crate::config::ClientBuilder;
 
 /// What a command costs.
-const MAY_REPEAT: &str = "all leases end, and a scheduled job may be repeated or skipped in its next interval, because its records are not carried over";
-const MAY_MISS: &str = "all leases end, and a scheduled job may be repeated or skipped in its next interval, because too few old members can tell its records; those that they have are carried over";
+const MAY_FORGET: &str = "all leases end, and a scheduled job may be skipped in its next interval, because its records are not carried over";
+const MAY_MISS: &str = "all leases end, and a scheduled job may be skipped in its next interval, because too few old members can tell its records; those that they have are carried over";
 const MAY_SKIP: &str = "all leases end, and a scheduled job that is due within one interval is skipped";
 
 impl Operator {
@@ -86,7 +86,7 @@ impl Operator {
         let command = SetMove::new(SetId::new(rand::random()), servers.ttl_ms_max, listed, gone)?;
         let price = match () {
             () if origins.are_complete() => MAY_SKIP,
-            () if origins.is_empty() => MAY_REPEAT,
+            () if origins.is_empty() => MAY_FORGET,
             () => MAY_MISS,
         };
         let command = command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty);
@@ -175,7 +175,7 @@ impl Operator {
         let mut change = Change::new(self, &servers);
         change.save(&places).await.map_err(|error| Failure { error, effect: change.effect })?;
         (self.tell)(
-            "leases end if these endpoints are a majority, and a scheduled job may then be repeated or skipped in its next interval",
+            "leases end if these endpoints are a majority, and a scheduled job may then be skipped in its next interval",
         );
         let mut forgotten = servers.tell_all(&JoinRequest::Forget).await;
         if replies.iter().any(|reply| reply.is_declared) {
@@ -257,7 +257,7 @@ impl Change<'_> {
 
     /// Carries out a move that copies no records of jobs. Returns how long no lease is granted.
     pub(super) async fn run(self, command: SetMove) -> Result<Duration, Failure> {
-        self.run_at(MAY_REPEAT, command).await
+        self.run_at(MAY_FORGET, command).await
     }
 
     /// `price` is what the move costs, unless the members stay. That depends on which records of jobs the command goes on to copy.

@@ -14,9 +14,9 @@ use leasehold_proto::{FencingToken, LeaseName, LossReason, NameError, QuorumErro
 use self::durations::{about, exactly};
 pub use self::expiry::ExpiryCause;
 pub(crate) use self::expiry::explain_loss;
-pub(crate) use self::reasons::describe;
 use self::reasons::{Causes, held, no_quorum, too_late, ttl_too_long};
-pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind};
+pub use self::reasons::{EndpointReason, EndpointReasons, HeldBy, ReasonKind, run_failure};
+pub(crate) use self::reasons::{describe, held_by};
 
 const FIRST_REQUEST: &str = ". This call was the first request since, so the wait has only begun: next time, a dummy lease every ten minutes begins it earlier";
 
@@ -265,7 +265,7 @@ pub enum AcquireError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// The lease is held. Wait, or do something else.
-    #[error("{}", held(name, *left, *by, endpoints))]
+    #[error("{}", held(name, *left, *by))]
     #[non_exhaustive]
     Held {
         /// The name.
@@ -314,7 +314,8 @@ pub enum AcquireError {
         /// Each endpoint's reply.
         endpoints: EndpointReasons,
     },
-    /// The job has already started within its [interval](crate::LeaseRequest::min_interval). There is nothing to do.
+    /// The job has already started within its [interval](crate::LeaseRequest::min_interval), and that run is not known to have
+    /// failed. It may still be going. There is nothing to do.
     #[error("job {name:?} has started already, and may start again in {}", about(*left))]
     #[non_exhaustive]
     AlreadyStarted {
@@ -325,11 +326,32 @@ pub enum AcquireError {
         /// The token of the run that has started, if its record has it.
         fencing_token: Option<FencingToken>,
     },
+    /// The job has already started within its [interval](crate::LeaseRequest::min_interval), and that run has failed. Its work may
+    /// be undone, so somebody should hear of this. Do not retry: once the interval is over, a retry would start the job again.
+    #[error(
+        "job {name:?} is not started again for {}, although its run by {runner} {}. Check how far that got. To run it again, stop \
+         all retries, and then request it once with a min_interval of 1 s",
+        about(*left),
+        run_failure(*exit_status)
+    )]
+    #[non_exhaustive]
+    RunFailed {
+        /// The name.
+        name: String,
+        /// The time until the job may start again.
+        left: Duration,
+        /// The token of that run.
+        fencing_token: FencingToken,
+        /// The application, host and process that ran it, in words.
+        runner: String,
+        /// Its exit status: 124 if it lost its lease, and 1 for another failure in Rust. `None` if it recorded no end, as in a crash.
+        exit_status: Option<u8>,
+    },
     /// The client cannot tell whether the job has started within its interval, and so [skips](crate::OnUnknown) it. It may not have
     /// run at all, so somebody should hear of this.
     #[error(
         "job {name:?} is skipped, because it may have started already: {cause}. {}. To run it by hand, wait until every \
-         machine's call has ended, check that it has not run, and request it without its interval{}",
+         machine's call has ended, check that it has not run, and request it once with its usual interval and on_unknown set to run{}",
         if left.is_zero() { "The next call can tell again".to_owned() } else { format!("That lasts for up to {} more", about(*left)) },
         if *was_first_request { FIRST_REQUEST } else { "" }
     )]

@@ -120,8 +120,8 @@ pub(super) fn ttl_too_long(name: &str, ttl: Duration, max: Duration) -> Remedy {
 pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons, start_may_count: bool) -> String {
     let quarantined = endpoints.0.iter().filter(|endpoint| endpoint.kind == ReasonKind::Quarantined);
     let advice = if start_may_count {
-        ". The job has not run, but its start may count, so that every machine skips this period; if they do, run it without a \
-         schedule"
+        ". The job has not run, but its start may count, so that every machine skips this interval; if they do, stop all \
+         retries, and run it once with a minimum interval of 1 s"
     } else if quarantined.count() > endpoints.0.len() / 2 {
         ". Wait for longer than the quarantine"
     } else {
@@ -130,7 +130,7 @@ pub(super) fn no_quorum(name: &str, endpoints: &EndpointReasons, start_may_count
     format!("{}no majority of endpoints voted on lease {name:?}{advice}", Causes(endpoints))
 }
 
-pub(super) fn held(name: &str, left: Duration, by: HeldBy, endpoints: &EndpointReasons) -> String {
+pub(super) fn held(name: &str, left: Duration, by: HeldBy) -> String {
     match by {
         HeldBy::AllSlots(count) => {
             format!(
@@ -143,12 +143,21 @@ pub(super) fn held(name: &str, left: Duration, by: HeldBy, endpoints: &EndpointR
         HeldBy::DroppedWork => format!(
             "lease {name:?} is blocked for {left:?}, because this client's work under it panicked or was dropped; wait that long"
         ),
-        HeldBy::OtherClient => {
-            format!(
-                "lease {name:?} is held by another client; it expires in {left:?} unless renewed; {endpoints}"
-            )
-        }
+        HeldBy::OtherClient => held_by(name, &"another client", left),
     }
+}
+
+pub(crate) fn held_by(name: &str, holder: &dyn fmt::Display, left: Duration) -> String {
+    format!("lease {name:?} is held by {holder}; it expires in {left:?} unless renewed")
+}
+
+/// How the run of a job has failed, as the end of a sentence.
+#[must_use]
+pub fn run_failure(exit_status: Option<u8>) -> String {
+    exit_status.map_or_else(
+        || "has lost its lease, and recorded no end".to_owned(),
+        |status| format!("has failed with status {status}"),
+    )
 }
 
 pub(super) fn too_late(

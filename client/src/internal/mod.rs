@@ -20,18 +20,20 @@ pub use leasehold_proto::{advice, remedy};
 
 use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
-pub use crate::error::durations;
+use crate::error::held_by;
+pub use crate::error::{durations, run_failure};
 pub use crate::recipes::candidate::{Candidacy, Candidate, Step, StepEnd};
 pub use crate::runtime::metrics::exposition as prometheus;
-use crate::runtime::set::RunState;
 pub use crate::system::fork::{PerProcess, Process};
 use crate::system::threads;
-use crate::{AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, LeaseHandle, LeaseRequest};
+use crate::{
+    AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, HeldBy, LeaseHandle, LeaseRequest,
+};
 
 /// The work of the command `leasehold`, and the public part of [`crate::admin`].
 pub mod admin {
     pub use crate::admin::operator::{Failure, Operator};
-    pub use crate::admin::runs::{JobRun, failed_run};
+    pub use crate::admin::runs::JobRun;
     pub use crate::admin::{AdminError, Holder, create_set, declare_new};
     #[cfg(feature = "operators")]
     pub use crate::admin::{
@@ -128,14 +130,14 @@ pub fn warnings(client: &Client) -> Vec<String> {
 }
 
 /// A request for a lease whose [minimum interval](LeaseRequest::min_interval) also covers the time from now until it is awaited.
-/// Its caller promises to [record the end](record_exit) of a scheduled job.
 pub fn request_now(client: &Client, name: &str) -> LeaseRequest {
     let mut request = client.lease(name);
-    (request.asked, request.records_end) = (Some(client.router.common.now()), true);
+    request.asked = Some(client.router.common.now());
     request
 }
 
-/// Fails with [`AcquireError::AlreadyStarted`] if this request's scheduled job has started already. It takes no lease.
+/// Fails with [`AcquireError::AlreadyStarted`] or [`AcquireError::RunFailed`] if this request's scheduled job has started already.
+/// It takes no lease.
 pub async fn check_start(request: &LeaseRequest) -> Result<(), AcquireError> {
     request.check_start().await
 }
@@ -153,5 +155,23 @@ pub async fn renewed_after(lease: &LeaseHandle, generation: u32) -> u32 {
 
 /// Records the exit status of the scheduled job that ran under this lease. `leasehold status` shows it.
 pub async fn record_exit(lease: &LeaseHandle, status: u8) {
-    drop(lease.set().record_run(&lease.shared().name, lease.fencing_token(), RunState::Ended(status)).await);
+    if let Some(recorded) = lease.end_run(Some(status)) {
+        recorded.await;
+    }
+}
+
+/// Like [`LeaseHandle::mark_failed`], with an exit status. 0 takes that back.
+pub fn set_failure(lease: &LeaseHandle, status: u8) {
+    lease.set_failure(status);
+}
+
+/// The message of an error. If another client holds the lease, this asks who that is, which takes a round trip.
+pub async fn naming_holder(client: &Client, error: &AcquireError) -> String {
+    if let AcquireError::Held { name, left, by: HeldBy::OtherClient, .. } = error
+        && let Ok(Some(holder)) = client.holder(name).await
+        && let Some(holder) = holder.client
+    {
+        return held_by(name, &holder, *left);
+    }
+    error.to_string()
 }

@@ -15,6 +15,8 @@ use tokio_util::sync::CancellationToken;
 use tracing::Instrument as _;
 
 use crate::error::{ExpiryCause, RenewError, ValidateError, explain_loss};
+use crate::runtime::exit;
+use crate::runtime::run_record::{self, RunRecord};
 use crate::runtime::set::Set;
 use crate::runtime::shared_lease::{SharedLease, Tenure, View};
 use crate::system::clock::Clock;
@@ -26,6 +28,16 @@ pub struct LeaseHandle {
     pub(super) shared: Part,
     /// The leases on all names that were taken at the same time, if there are several.
     pub(super) joined: Option<Arc<[Part]>>,
+    /// The run, if this is the lease of a scheduled job.
+    pub(super) run: Option<Arc<RunRecord>>,
+}
+
+/// Sends a command that frees a lease's locks when it is dropped, also by a runtime that shuts down. The exit of the process waits for
+/// that.
+struct AfterRun {
+    lease: LeaseHandle,
+    command: Option<fn(LeaseId) -> Command>,
+    _delay: exit::Delay,
 }
 
 /// The lease on one name, and the set that has granted it.
@@ -65,14 +77,18 @@ impl LeaseHandle {
 
     /// A handle for each name of the lease, in the order of their bytes. They differ in name, generation and fencing token.
     pub fn each_name(&self) -> impl Iterator<Item = Self> {
-        self.all().iter().map(|lease| Self { shared: lease.clone(), joined: self.joined.clone() })
+        self.all().iter().map(|lease| Self {
+            shared: lease.clone(),
+            joined: self.joined.clone(),
+            run: self.run.clone(),
+        })
     }
 
     /// The handle for one name of the lease, with that name's fencing token. `None` if the lease has no such name.
     #[must_use]
     pub fn by_name(&self, name: impl AsRef<str>) -> Option<Self> {
         let lease = self.all().iter().find(|lease| lease.name.as_str() == name.as_ref())?;
-        Some(Self { shared: lease.clone(), joined: self.joined.clone() })
+        Some(Self { shared: lease.clone(), joined: self.joined.clone(), run: self.run.clone() })
     }
 
     /// The set that has granted the lease's own name.
@@ -317,6 +333,49 @@ impl LeaseHandle {
         }
     }
 
+    /// Says that this run of a [scheduled job](crate::LeaseRequest::min_interval) has failed. Call it before the lease ends,
+    /// because the client cannot see into the result of your work. For any other lease, it does nothing.
+    ///
+    /// The lease stays valid. After its end, callers within the interval get [`RunFailed`](crate::AcquireError::RunFailed).
+    pub fn mark_failed(&self) {
+        self.set_failure(run_record::FAILED);
+    }
+
+    /// Makes a job's run end with this status. With 0, the way in which the lease ends decides.
+    pub(crate) fn set_failure(&self, status: u8) {
+        if let Some(run) = &self.run {
+            run.set_failure(status);
+        }
+    }
+
+    /// Begins to record the end of a job's run; see [`RunRecord::end`]. `None` if there is nothing to record.
+    pub(crate) fn end_run(&self, status: Option<u8>) -> Option<impl Future<Output = ()> + Send + use<>> {
+        let run = self.run.as_ref().filter(|_| !self.set().common.is_forked())?;
+        run.end(self.set(), status, self.loss().is_some())
+    }
+
+    /// Ends a job's run with this status, unless it has failed or lost its lease, and the lease too. Then sends the command, so
+    /// that nobody finds the lease free and the end missing.
+    pub(super) fn finish(&self, status: Option<u8>, command: Option<fn(LeaseId) -> Command>) {
+        let is_lost = self.run.is_some() && self.loss().is_some_and(|reason| reason != LossReason::Released);
+        let recorded = self.end_run(if is_lost { Some(run_record::LOST) } else { status });
+        if command.is_some() {
+            self.end(LossReason::Released);
+        }
+        let Some(recorded) = recorded else { return self.free(command) };
+        let after = AfterRun { lease: self.clone(), command, _delay: exit::Delay::new() };
+        self.set().common.tasks.spawn(async move {
+            recorded.await;
+            drop(after);
+        });
+    }
+
+    fn free(&self, command: Option<fn(LeaseId) -> Command>) {
+        if command.is_some_and(|command| !self.command(command)) {
+            self.each().iter().for_each(|lease| lease.conclude_release(Ok(false)));
+        }
+    }
+
     /// Resolves with the reason when the lease is over. A local timer fires at [`valid_until`](Self::valid_until),
     /// 5 ms before the locks can expire, even if no endpoint ever answers again. The loss is final.
     ///
@@ -439,19 +498,25 @@ impl LeaseHandle {
         }
     }
 
-    /// Starts the release unless the lease is over. Returns the reason if it was lost.
-    pub(super) fn begin_release(&self) -> Option<LossReason> {
+    /// Starts the release unless the lease is over. `status` is that of a job's run. Returns the reason if it was lost.
+    pub(super) fn begin_release(&self, status: Option<u8>) -> Option<LossReason> {
         let was_owned = self.each().iter().filter(|lease| lease.disown(Tenure::LetGo)).count() > 0;
         let lost = self.loss();
-        // A shutdown has ended the lease, but kept its locks for the owner.
-        let is_cut_off = was_owned && lost == Some(LossReason::Released);
-        if lost.is_none() || is_cut_off {
-            self.end(LossReason::Released);
-            if !self.command(if is_cut_off { Command::Cancel } else { Command::Release }) {
-                self.each().iter().for_each(|lease| lease.conclude_release(Ok(false)));
-            }
-        }
+        let command: Option<fn(LeaseId) -> Command> = match lost {
+            None => Some(Command::Release),
+            // A shutdown has ended the lease, but kept its locks for the owner.
+            Some(LossReason::Released) if was_owned => Some(Command::Cancel),
+            Some(_) => None,
+        };
+        self.finish(status, command);
         lost.filter(|&reason| reason != LossReason::Released)
+    }
+}
+
+impl Drop for AfterRun {
+    fn drop(&mut self) {
+        self.lease.free(self.command);
+        self.lease.each().iter().for_each(|lease| lease.set.end_after_releases(exit::Delay::new()));
     }
 }
 

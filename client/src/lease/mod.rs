@@ -13,6 +13,7 @@ use leasehold_proto::{LeaseName, LossReason};
 use self::handle::Part;
 pub use self::handle::{LeaseHandle, LeaseState};
 use crate::error::ReleaseError;
+use crate::runtime::run_record::{self, RunRecord};
 use crate::runtime::set::Set;
 use crate::runtime::shared_lease::{SharedLease, Tenure};
 
@@ -47,7 +48,7 @@ struct CancelOnDrop(Option<LeaseHandle>);
 
 impl Lease {
     pub(crate) fn new(set: Arc<Set>, state: Arc<SharedLease>) -> Self {
-        let handle = LeaseHandle { shared: Part { set, state }, joined: None };
+        let handle = LeaseHandle { shared: Part { set, state }, joined: None, run: None };
         Self { handle, others: Vec::new() }
     }
 
@@ -60,6 +61,13 @@ impl Lease {
         lease.others = leases;
         lease.handle().end_together();
         lease
+    }
+
+    /// Makes this the lease of a scheduled job that has just started, and records its run.
+    pub(crate) fn with_run(mut self) -> Self {
+        self.handle.run =
+            Some(Arc::new(RunRecord::begin(self.set(), &self.shared.name, self.fencing_token())));
+        self
     }
 
     /// Makes the lease one that its caller has not taken yet. The driver ends it, unless that caller [accepts](Untaken::accept) it in time.
@@ -77,6 +85,7 @@ impl Lease {
     /// over.
     pub(crate) fn abandon(self) {
         self.each().iter().for_each(|lease| _ = lease.disown(Tenure::Abandoned));
+        self.finish(Some(run_record::FAILED), None);
         self.end(LossReason::Released);
         self.command(Command::Abandon);
     }
@@ -106,7 +115,8 @@ impl Lease {
     }
 
     /// Releases the lease. Waits until a majority has confirmed the release, or a timeout has passed.
-    /// Dropping the future does not stop the release.
+    /// Dropping the future does not stop the release. The run of a [scheduled job](crate::LeaseRequest::min_interval) counts as a
+    /// success, unless you have called [`mark_failed`](LeaseHandle::mark_failed).
     ///
     /// An unconfirmed release is not an error, because the lease was valid until now. Its locks expire with
     /// their TTL, and the next holder may have to wait for that.
@@ -124,7 +134,7 @@ impl Lease {
             reason,
             cause: self.expiry_cause(reason),
         };
-        if let Some(reason) = self.begin_release() {
+        if let Some(reason) = self.begin_release(Some(0)) {
             if self.joined.is_some() {
                 // The other names were kept until the holder has stopped, which it says here.
                 self.cancel();
@@ -149,7 +159,7 @@ impl Deref for Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        self.handle.begin_release();
+        self.handle.begin_release(std::thread::panicking().then_some(run_record::FAILED));
     }
 }
 

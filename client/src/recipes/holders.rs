@@ -42,6 +42,17 @@ pub(crate) async fn take_slot(
     } else {
         caller.take_any(&caller.slots(name, count)?, wait).await
     };
+    if let (Err(AcquireError::AlreadyStarted { .. }), Some(schedule)) = (&outcome, schedule) {
+        // The success of one slot must not hide the failure of another.
+        for slots in caller.slots(name, count)?.chunks(READS_MAX) {
+            let checks =
+                join_all(slots.iter().map(|slot| schedule::check(&acquirer.router, slot, schedule))).await;
+            checks
+                .into_iter()
+                .find(|check| matches!(check, Err(AcquireError::RunFailed { .. })))
+                .transpose()?;
+        }
+    }
     outcome.map_err(|error| error.for_all_slots(name, count))
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::doubt::Doubt;
+use super::failed_run;
 use super::several_names::{self, Names};
 use crate::acquirer::Acquirer;
 use crate::config;
@@ -19,7 +20,7 @@ use crate::error::durations::about;
 use crate::error::{AcquireError, ConfigError};
 use crate::lease::{Lease, Untaken};
 use crate::runtime::router::Router;
-use crate::runtime::set::{RunState, Set};
+use crate::runtime::set::Set;
 
 /// The longest interval: 31 days.
 const INTERVAL_MS_MAX: u32 = 31 * 24 * 3_600_000;
@@ -50,14 +51,12 @@ pub(crate) struct Schedule {
     pub(crate) on_unknown: OnUnknown,
     /// When the caller first asked, before it connected or tried other slots.
     pub(crate) asked: Moment,
-    /// Whether the caller records how its run ends.
-    pub(crate) records_end: bool,
 }
 
 /// Lets one caller record one start, although it may get several slots at once. Contains the error of a start that may
 /// have been recorded.
 #[derive(Default)]
-pub(crate) struct StartGate(Mutex<Option<AcquireError>>);
+pub(super) struct StartGate(Mutex<Option<AcquireError>>);
 
 /// One request to start a job.
 struct StartRequest {
@@ -67,28 +66,46 @@ struct StartRequest {
     asked: Moment,
     /// When this request began to wait.
     begun: Moment,
-    records_end: bool,
 }
 
 /// Fails if the job has started already, as far as a read can tell.
+async fn check_start(router: &Arc<Router>, name: &LeaseName, schedule: Schedule) -> Result<(), AcquireError> {
+    let (start, mut rule) = StartRequest::new(router, name, schedule)?;
+    start.drive(&mut rule, None).await
+}
+
+/// The same, and the error says whether that run has failed.
 pub(crate) async fn check(
     router: &Arc<Router>,
     name: &LeaseName,
     schedule: Schedule,
 ) -> Result<(), AcquireError> {
-    let (start, mut rule) = StartRequest::new(router, name, schedule)?;
-    start.drive(&mut rule, None).await
+    let Err(error) = check_start(router, name, schedule).await else { return Ok(()) };
+    Err(failed_run::tell_apart(router, error).await)
 }
 
-/// Whether [`check`] finds a start.
+/// Whether the job has started already, as far as a read can tell.
 pub(super) async fn has_started(router: &Arc<Router>, name: &LeaseName, schedule: Option<Schedule>) -> bool {
     let Some(schedule) = schedule else { return false };
-    matches!(check(router, name, schedule).await, Err(AcquireError::AlreadyStarted { .. }))
+    matches!(check_start(router, name, schedule).await, Err(AcquireError::AlreadyStarted { .. }))
+}
+
+/// Acquires the lease of a job with one holder if it may start, and records the start.
+pub(crate) async fn take_job(
+    acquirer: &Acquirer,
+    names: &Names,
+    schedule: Schedule,
+    wait: Duration,
+) -> Result<Lease, AcquireError> {
+    match take_to_start(acquirer, names, schedule, wait, &StartGate::default()).await {
+        Err(error) => Err(failed_run::tell_apart(&acquirer.router, error).await),
+        lease => lease,
+    }
 }
 
 /// Acquires the lease if the job may start, and records the start. All slots of one caller share the `gate`. After a success, drop
 /// the other requests that share it before they run again.
-pub(crate) async fn take_to_start(
+pub(super) async fn take_to_start(
     acquirer: &Acquirer,
     names: &Names,
     schedule: Schedule,
@@ -117,7 +134,7 @@ pub(crate) async fn take_to_start(
         };
         let started = start.drive(&mut rule, Some((&lease, gate))).await;
         let lease = lease.take();
-        let Err(error) = started else { return Ok(lease) };
+        let Err(error) = started else { return Ok(lease.with_run()) };
         // Nothing ran, so the minimum hold time does not matter. If the release fails, the lease expires.
         lease.cancel();
         let _ = lease.release().await;
@@ -134,14 +151,11 @@ impl StartRequest {
         name: &LeaseName,
         schedule: Schedule,
     ) -> Result<(Self, IntervalStart), ConfigError> {
-        let Schedule { interval, on_unknown, asked, records_end } = schedule;
+        let Schedule { interval, on_unknown, asked } = schedule;
         let interval_ms = config::millis("min_interval", interval, 1_000, INTERVAL_MS_MAX)?;
         let call = IntervalCall { interval_ms, skips_unknown: on_unknown == OnUnknown::Skip, begun: asked };
         let (router, begun) = (Arc::clone(router), router.common.now());
-        Ok((
-            Self { router, name: name.clone(), interval_ms, asked, begun, records_end },
-            IntervalStart::new(call),
-        ))
+        Ok((Self { router, name: name.clone(), interval_ms, asked, begun }, IntervalStart::new(call)))
     }
 
     /// The set that has all records of the job.
@@ -171,12 +185,10 @@ impl StartRequest {
                 (Some(Step::Record { ttl_ms }), Some((lease, gate))) => {
                     self.record(lease, gate, ttl_ms).await?;
                     rule.handle_recorded(lease.fencing_token());
-                    let state = if self.records_end { RunState::Awaited } else { RunState::Begun };
-                    drop(lease.set().record_run(&self.name, lease.fencing_token(), state));
                 }
                 (Some(Step::Write(Write { text, ttl_ms, endpoint })), _) => {
                     let key = self.router.common.config.space.started_key(&self.name);
-                    drop(self.set().write_to(endpoint, key, &text, ttl_ms));
+                    self.set().write_to(endpoint, &key, &text, ttl_ms);
                 }
                 (Some(Step::Done(outcome)), _) => return self.end(outcome, rule.remark()).await,
                 (Some(Step::Record { .. }) | None, _) => {

@@ -24,13 +24,21 @@ static EXIT: PerProcess<Exit> = PerProcess::new();
 struct Exit {
     /// The queues of all clients of real servers.
     inboxes: Mutex<Vec<Weak<Inbox>>>,
-    /// The number of clients that the exit still waits for.
+    /// The number of [delays](Delay).
     pending: Mutex<usize>,
     answered: Condvar,
 }
 
 /// Delays the exit until it is dropped.
-struct Pending(&'static Exit);
+pub(crate) struct Delay(&'static Exit);
+
+impl Delay {
+    pub(crate) fn new() -> Self {
+        let exit = EXIT.get();
+        *lock(&exit.pending) += 1;
+        Self(exit)
+    }
+}
 
 /// Makes the exit of this process wait for a client's releases.
 pub(crate) fn await_releases_of(inbox: &Arc<Inbox>) {
@@ -59,14 +67,13 @@ pub(crate) fn await_releases_of(inbox: &Arc<Inbox>) {
 fn wait() {
     let exit = EXIT.get();
     for inbox in lock(&exit.inboxes).iter().filter_map(Weak::upgrade) {
-        *lock(&exit.pending) += 1;
         // If the driver has ended, nothing is left to release.
-        drop(inbox.push(Input::WhenReleased(Box::new(Pending(exit)))));
+        drop(inbox.push(Input::WhenReleased(Box::new(Delay::new()))));
     }
     drop(exit.answered.wait_timeout_while(lock(&exit.pending), WAIT_MAX, |pending| *pending > 0));
 }
 
-impl Drop for Pending {
+impl Drop for Delay {
     fn drop(&mut self) {
         *lock(&self.0.pending) -= 1;
         self.0.answered.notify_all();

@@ -4,7 +4,7 @@
 //! * `driver`: the task that drives the engine. `inbox`: its queue of commands. `shutdown`: its part of a shutdown.
 //!   `outage`: why it cannot renew.
 //! * `set`, `shared_lease`: the state that all handles of a set, or of a lease, share. `registry`: all
-//!   leases of a set.
+//!   leases of a set. `run_record`: how the run of a scheduled job has ended.
 //! * `watchdog`: notifies holders if a driver is blocked. `exit`: completes releases when the process exits.
 //! * `reports`: passes events on to `metrics`, to the log and to the [`Observer`](crate::Observer)
 //!   (`observer_queue`). `acquisition`: reports a caller's whole wait. `descriptions`: tells the endpoints who
@@ -18,7 +18,7 @@ pub(crate) mod acquisition;
 pub(crate) mod common;
 mod descriptions;
 mod driver;
-mod exit;
+pub(crate) mod exit;
 mod forgetting;
 pub(crate) mod inbox;
 pub(crate) mod metrics;
@@ -27,6 +27,7 @@ mod outage;
 mod registry;
 mod reports;
 pub(crate) mod router;
+pub(crate) mod run_record;
 pub(crate) mod set;
 pub(crate) mod shared_lease;
 mod shutdown;

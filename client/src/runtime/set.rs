@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::future::{join_all, ready};
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream};
 use leasehold_proto::engine::{
     Command, Engine, EngineParams, LeaseId, LeaseTerms, SessionState, ValidationId,
 };
@@ -15,9 +15,8 @@ use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::JoinRequest;
 use leasehold_proto::membership::join::Loss;
 use leasehold_proto::wire::operation::Reply;
-use leasehold_proto::{ClientId, FencingToken, LeaseName, LockRecord};
+use leasehold_proto::{ClientId, LeaseName, LockRecord};
 use tokio::sync::{oneshot, watch};
-use tokio::task::JoinHandle;
 
 use crate::config::Config;
 use crate::endpoint::{AdminEndpoint, CallError, Endpoint};
@@ -33,10 +32,6 @@ use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
 use crate::runtime::{exit, forgetting};
 use crate::status::{EndpointState, EndpointStatus};
-use crate::system::clock;
-
-/// How long endpoints remember who ran a scheduled job. Longer than the longest period.
-const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;
 
 /// A set's endpoints and leases, and the way to its engine. Its driver ends after the last handle and the last lease are dropped.
 pub(crate) struct Set {
@@ -53,17 +48,6 @@ pub(crate) struct Set {
 struct EndpointHandle {
     server: Arc<dyn Endpoint>,
     session: watch::Receiver<SessionState>,
-}
-
-/// How far a scheduled job's run has got.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum RunState {
-    /// It has begun, and nobody records its end.
-    Begun,
-    /// It has begun under the command, which records its end.
-    Awaited,
-    /// It has ended with this exit status.
-    Ended(u8),
 }
 
 impl Set {
@@ -183,6 +167,12 @@ impl Set {
         !self.common.is_forked() && self.inbox.push(Input::Command(command)).is_ok()
     }
 
+    /// Ends this delay of the process's exit once the releases that were requested so far are answered.
+    pub(crate) fn end_after_releases(&self, delay: exit::Delay) {
+        // If the driver has ended, nothing is left to release.
+        drop(self.inbox.push(Input::WhenReleased(Box::new(delay))));
+    }
+
     /// Sends a message to the driver, and waits for the reply. `None` if the driver has ended.
     pub(crate) async fn ask<T>(&self, input: impl FnOnce(oneshot::Sender<T>) -> Input) -> Option<T> {
         let (sender, answer) = oneshot::channel();
@@ -202,44 +192,36 @@ impl Set {
         self.leases.blocking(name)
     }
 
-    /// Writes a text that expires to every endpoint, in the background. The handle resolves when a majority has it, or
-    /// all have replied.
-    /// Failures do not matter, because readers ask a majority.
-    pub(crate) fn write(&self, key: String, text: &str, ttl_ms: u64) -> JoinHandle<()> {
-        self.write_to(None, key, text, ttl_ms)
+    /// Each endpoint, in order.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = Arc<dyn Endpoint>> {
+        self.endpoints.iter().map(|endpoint| Arc::clone(&endpoint.server))
     }
 
-    /// The same for the endpoint with this index, or for all.
-    pub(crate) fn write_to(
-        &self,
-        only: Option<usize>,
-        key: String,
-        text: &str,
-        ttl_ms: u64,
-    ) -> JoinHandle<()> {
-        let text = text.to_owned();
+    /// Writes a text that expires to the endpoint with this index, or to all, in the background. Failures do not matter,
+    /// because readers ask a majority.
+    pub(crate) fn write_to(&self, only: Option<usize>, key: &str, text: &str, ttl_ms: u64) {
         let timeout_ms = self.common.config.limits.request_timeout_ms;
-        let chosen = only.map_or(&self.endpoints[..], |index| &self.endpoints[index..=index]);
-        let endpoints: Vec<_> = chosen.iter().map(|endpoint| Arc::clone(&endpoint.server)).collect();
-        let write = |endpoint: Arc<dyn Endpoint>| {
-            let (key, text) = (key.clone(), text.clone());
-            self.common.tasks.spawn(async move { endpoint.write(key, text, ttl_ms, timeout_ms).await })
-        };
-        let writes: FuturesUnordered<_> = endpoints.into_iter().map(write).collect();
-        let written = writes.filter(|outcome| ready(matches!(outcome, Ok(Ok(())))));
-        self.common.tasks.spawn(written.take(self.majority()).count().map(drop))
+        for (_, server) in
+            self.servers().enumerate().filter(|(index, _)| only.is_none_or(|only| only == *index))
+        {
+            let (key, text) = (key.to_owned(), text.to_owned());
+            self.common.tasks.spawn(async move { server.write(key, text, ttl_ms, timeout_ms).await });
+        }
+    }
+
+    /// Reads a text from one endpoint. `None` if it has none, or does not answer.
+    pub(crate) async fn read(&self, server: Arc<dyn Endpoint>, key: &str) -> Option<String> {
+        let (key, timeout_ms) = (key.to_owned(), self.common.config.limits.request_timeout_ms);
+        // In a task, because a call must run to its end even if nobody waits for it.
+        self.common.tasks.spawn(async move { server.read(key, timeout_ms).await }).await.ok()?.ok()?
     }
 
     /// Reads a text from the endpoints with these indices. Returns an entry for every endpoint.
     pub(crate) async fn read_from(&self, indices: &[usize], key: &str) -> Vec<Option<String>> {
-        let timeout_ms = self.common.config.limits.request_timeout_ms;
-        let read = async |(index, endpoint): (usize, &EndpointHandle)| {
-            let (server, key) =
-                indices.contains(&index).then(|| (Arc::clone(&endpoint.server), key.to_owned()))?;
-            // In a task, because a call must run to its end even if nobody waits for it.
-            self.common.tasks.spawn(async move { server.read(key, timeout_ms).await }).await.ok()?.ok()?
+        let read = async |(index, server)| {
+            if indices.contains(&index) { self.read(server, key).await } else { None }
         };
-        join_all(self.endpoints.iter().enumerate().map(read)).await
+        join_all(self.servers().enumerate().map(read)).await
     }
 
     /// Reads each endpoint's record of a name. Yields the endpoint's place, and its record or why it cannot tell, in
@@ -292,22 +274,6 @@ impl Set {
     /// How many endpoints make a majority. The set may have more or fewer members than this client lists.
     pub(crate) fn majority(&self) -> usize {
         usize::try_from(self.counters.majority.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
-    }
-
-    /// Records who runs a scheduled job, when it started, and how it ended if it has. No start depends on that.
-    pub(crate) fn record_run(
-        &self,
-        name: &LeaseName,
-        started: FencingToken,
-        state: RunState,
-    ) -> JoinHandle<()> {
-        let (ended_us, status) = match state {
-            RunState::Begun => (0, 0),
-            RunState::Awaited => (0, 1),
-            RunState::Ended(status) => (clock::wall_us(), status),
-        };
-        let text = format!("{started} {ended_us} {status} {}", self.common.config.identity.text());
-        self.write(self.common.config.space.run_key(name), &text, RUN_TTL_MS)
     }
 
     /// Asks an endpoint when it may last have forgotten the start of a job. `None` if it does not tell.

@@ -40,6 +40,7 @@ mod recipes {
     mod holders;
     mod intervals;
     mod leader;
+    mod run_ends;
     mod schedule;
     mod several_names;
     mod slot_queues;

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use leasehold::internal::naming_holder;
 use leasehold::{AcquireError, Client, EndpointState, Lease, LeaseRequest};
 use pyo3::prelude::*;
 use tokio::time::sleep;
@@ -55,9 +56,13 @@ impl Access {
             }
         };
         let is_denied = self.check(client);
-        outcome.map_err(|error| match error {
-            AcquireError::NoQuorum { .. } if is_denied => errors::denied(errors::for_python(&error)),
-            error => errors::of_acquiring(error),
+        Err(match outcome {
+            Ok(lease) => return Ok(lease),
+            Err(error) if error.is_held() => errors::Held::new_err(naming_holder(client, &error).await),
+            Err(error @ AcquireError::NoQuorum { .. }) if is_denied => {
+                errors::denied(errors::for_python(&error))
+            }
+            Err(error) => errors::of_acquiring(error),
         })
     }
 

@@ -172,6 +172,8 @@ impl Client {
         }
         Ok(Pending::new(async move {
             let lease = access.acquire(&connected.client, request).await?;
+            // A job whose block never begins was cancelled. The end of the block sets the real status.
+            lease.mark_failed();
             let stop = connected.add_lease(thread, lease.handle())?;
             Ok(Lease::new(lease, stop))
         }))

@@ -15,6 +15,7 @@ pyo3::import_exception!(leasehold._errors, ConfigError);
 pyo3::import_exception!(leasehold._errors, Held);
 pyo3::import_exception!(leasehold._errors, Lost);
 pyo3::import_exception!(leasehold._errors, NoQuorum);
+pyo3::import_exception!(leasehold._errors, RunFailed);
 pyo3::import_exception!(leasehold._errors, StartUnknown);
 
 /// The message of an error that may have advice of its own. The client has already worded each endpoint's reason.
@@ -56,8 +57,8 @@ pub(crate) fn of_connecting(error: ConnectError) -> PyErr {
 
 pub(crate) fn of_acquiring(error: AcquireError) -> PyErr {
     match error {
-        AcquireError::Held { .. } => Held::new_err(error.to_string()),
         AcquireError::AlreadyStarted { .. } => AlreadyStarted::new_err(error.to_string()),
+        AcquireError::RunFailed { .. } => RunFailed::new_err(error.to_string()),
         AcquireError::StartUnknown { .. } => StartUnknown::new_err(error.to_string()),
         AcquireError::TtlTooLong { name, ttl, max, .. } => wrong_setting(format!(
             "lease {name:?} has a ttl of {ttl:?}, but the servers were set up with a max_ttl of {max:?}; pass a smaller \

@@ -4,7 +4,7 @@ use std::mem::{self, ManuallyDrop};
 use std::sync::Mutex;
 use std::time::Instant;
 
-use leasehold::internal::Process;
+use leasehold::internal::{Process, set_failure};
 use leasehold::{LeaseHandle, ReleaseError};
 use pyo3::prelude::*;
 use tokio::time::sleep_until;
@@ -87,8 +87,10 @@ impl Lease {
     }
 
     /// Cancelling the call does not stop the release. `None` in a fork, which leaves its parent's lease alone.
-    fn release(&self) -> Option<Pending> {
+    /// `status` is the exit status of a scheduled job.
+    fn release(&self, status: u8) -> Option<Pending> {
         let lease = if self.process.is_left() { None } else { self.take() }?;
+        set_failure(&lease, status);
         Some(Pending::new(async {
             match lease.release().await {
                 Ok(()) | Err(ReleaseError::Forked { .. }) => Ok(()),

@@ -16,7 +16,7 @@ Free-threaded Python needs its own build of the package. Even with that build, i
 """
 
 from ._client import Client, Holder
-from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum, StartUnknown
+from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum, RunFailed, StartUnknown
 from ._leader import Leader
 from ._lease import Lease, LeaseRequest
 from ._testing import MemoryServers, fresh_namespace, in_memory
@@ -35,6 +35,7 @@ __all__ = [
     "Lost",
     "MemoryServers",
     "NoQuorum",
+    "RunFailed",
     "StartUnknown",
     "fresh_namespace",
     "in_memory",

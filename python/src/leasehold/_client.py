@@ -130,13 +130,15 @@ class Client:
         holders: how many may hold it at a time. All callers must name the same number. It excludes `more_names`.
         min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
             time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
+            The run fails if the lease is lost, or any exception leaves the block, except a `SystemExit` with status 0.
         on_unknown: what to do if that job's last start is unknown, as on a new set, or after a restart of most servers.
             "skip" raises `StartUnknown`. "run" is for jobs that are safe to repeat, and logs a warning.
         max_hold: stops renewals after this time, so that a stuck holder loses the lease. The last renewal still
             counts, so the lease lasts up to one TTL longer.
         heartbeat: renews it only after a call of `Lease.heartbeat`.
 
-        Entering raises `Held`, `NoQuorum`, `AlreadyStarted`, `StartUnknown` or `ConfigError`. The block has not run.
+        Entering raises `Held`, `NoQuorum` or `ConfigError`, and for a job `AlreadyStarted`, `RunFailed` or
+        `StartUnknown`. The block has not run then.
         """
         _check_names(name, *more_names)
         if not 1 <= holders <= _HOLDERS_MAX:

@@ -25,7 +25,14 @@ class AccessDenied(NoQuorum):
 
 
 class AlreadyStarted(Error):
-    """The job has already started within `min_interval`. Nothing is wrong, and the block has not run."""
+    """The job has already started within `min_interval`. That run may still be going. The block has not run."""
+
+
+class RunFailed(Error):
+    """The job has already started within `min_interval`, and that run has failed. The block has not run.
+
+    Do not retry: once the interval is over, a retry would start the job again.
+    """
 
 
 class StartUnknown(Error):

@@ -15,6 +15,8 @@ from ._loops import Watch, wait_async
 from ._time import Seconds, to_ms
 from ._waiting import wait
 
+_FAILED = 1
+
 
 class Terms(TypedDict):
     """What a block asks for."""
@@ -107,8 +109,8 @@ class LeaseRequest:
             self._give_up()
             raise
 
-    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if (release := self._end()) is None:
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, *_: object) -> None:
+        if (release := self._end(_status_of(kind, error))) is None:
             return
         try:
             wait(release)
@@ -116,9 +118,9 @@ class LeaseRequest:
             if kind is None:
                 raise
 
-    async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
+    async def __aexit__(self, kind: type[BaseException] | None, error: BaseException | None, *_: object) -> None:
         reason = self._watch.stop() if self._watch else None
-        if (release := self._end()) is None:
+        if (release := self._end(_status_of(kind, error))) is None:
             return
         if reason and kind is asyncio.CancelledError:
             release.cancel()
@@ -145,7 +147,7 @@ class LeaseRequest:
     def _give_up(self) -> None:
         if self._watch:
             self._watch.stop()
-        if release := self._end():
+        if release := self._end(_FAILED):
             release.cancel()
 
     def _begin(self, granted: _native.Lease) -> Lease:
@@ -153,9 +155,17 @@ class LeaseRequest:
         granted.begin()
         return Lease(granted)
 
-    def _end(self) -> _native.Pending[object] | None:
+    def _end(self, status: int) -> _native.Pending[object] | None:
         """Begins the release. `None` if there is nothing to release, as in a fork that leaves its parent's block."""
         held, self._held, self._watch = self._held, None, None
-        release = held.release() if held else None
+        release = held.release(status) if held else None
         self._in_use.release()
         return release
+
+
+def _status_of(kind: type[BaseException] | None, error: BaseException | None) -> int:
+    """The exit status of a scheduled job whose block ends in this way."""
+    if not isinstance(error, SystemExit):
+        return 0 if kind is None else _FAILED
+    code = 0 if error.code is None else error.code
+    return int(code) if isinstance(code, int) and 0 <= code <= 255 else _FAILED

@@ -4,7 +4,7 @@ use super::{Action, Check, Part, RedisCli, Remedy, Setting};
 use crate::validity::TTL_MS_MAX;
 
 /// Follows each command that replaces a set.
-const PRICE: &str = " (this ends all leases, and a scheduled job may be repeated or skipped)";
+const PRICE: &str = " (this ends all leases, and a scheduled job may be skipped)";
 /// Follows each command that allows failovers.
 const ONE_PRIMARY: &str =
     ". With only one primary, a failover can then give two holders, if the old primary still runs";
@@ -162,7 +162,7 @@ impl Text<'_> {
             Action::ReassignLostSlots => {
                 "once a member's primary is off for good, give its slots to a running primary without another member (\"Lost \
                  primaries\" in docs/cluster.md). That keeps the URL, but gives up every key in those slots, also an application's, and \
-                 a scheduled job may be repeated or skipped"
+                 a scheduled job may be skipped"
                     .to_owned()
             }
             Action::MoveSlot { slot, to } => {
@@ -193,8 +193,8 @@ impl Text<'_> {
                     .to_owned()
             }
             Action::SwitchToCopy => {
-                "stop the original, and only then restart the copy: otherwise it grants beside valid leases. Scheduled jobs that \
-                 have started since the copy was made may be repeated"
+                "stop the original, and only then restart the copy: otherwise it grants beside valid leases. A scheduled job \
+                 may be skipped, because the copy does not know its latest start"
                     .to_owned()
             }
             Action::DropCopy => format!("give all clients the address of one. Then switch the other off, or {RETIRE}"),

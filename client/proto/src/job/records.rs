@@ -112,8 +112,11 @@ pub(super) struct Aged {
 }
 
 /// How long until the job may start again, by the newest of the endpoints' records of its start. `None` without a mark.
+///
+/// A start with a short interval keeps the rest of a longer one, so only the record's end lets every caller start.
 #[must_use]
 pub fn next_start_ms<'a>(starts: impl Iterator<Item = &'a Entry>) -> Option<u64> {
-    let Aged { mark, age_ms } = starts.filter_map(Entry::marked_age).min_by_key(|aged| aged.age_ms)?;
-    (mark.period != Period::UNKNOWN).then(|| u64::from(mark.period.start_ms()).saturating_sub(age_ms))
+    let marked = starts.filter_map(|entry| Some((entry.marked_age()?, entry.left_ms)));
+    let (Aged { mark, .. }, left_ms) = marked.min_by_key(|(aged, _)| aged.age_ms)?;
+    (mark.period != Period::UNKNOWN).then_some(left_ms)
 }

@@ -352,7 +352,7 @@ impl SetMove {
     }
 
     /// Whether the last starts of scheduled jobs stay on the servers that grant them. Any move makes a missing start unknown
-    /// for one period, but only other servers can repeat a job.
+    /// for one period, but only other servers can lack a start.
     #[must_use]
     pub fn keeps_starts(&self) -> bool {
         let ([old], Some(new)) = (&self.old[..], &self.record) else { return false };

@@ -17,7 +17,7 @@ fn a_command_names_the_readers_endpoints_and_its_price() {
     assert_eq!(
         shell().word(&Action::ChangeMaxTtl(14_001).into()),
         "run `leasehold members move --max-ttl 15 --endpoints 'redis://a,unix:///my run/b' --namespace shop` (this ends all \
-         leases, and a scheduled job may be repeated or skipped)"
+         leases, and a scheduled job may be skipped)"
     );
 }
 

@@ -72,6 +72,9 @@ async fn a_shorter_interval_applies_at_once_and_keeps_the_longer_record() {
     }
     sleep(6 * MINUTE).await;
     assert!(endpoints.servers().iter().all(|server| server.get(START).is_some()));
+    let status = admin::status(&Client::builder().memory(&endpoints), Some("job"), 1).await.unwrap();
+    let next_s = status.leases[0].next_start.unwrap().as_millis().div_ceil(1_000);
+    assert_eq!(start(job(&machine, 10 * MINUTE)).await, Err(next_s));
     sleep(MINUTE).await;
     assert!(endpoints.servers().iter().all(|server| server.get(START).is_none()));
 }

@@ -30,7 +30,7 @@ fn run(scene: &Scene) {
         ("leasehold run job --output-on-failure --textfile job.prom -- echo silent >out && test ! -s out", 0),
         ("grep -q '^leasehold_job_last_exit_status{.*} 0$' job.prom", 0),
         ("for _ in 1 2; do leasehold run nightly --min-interval 1h -- echo >>started; done; test $(wc -l <started) = 1", 0),
-        ("leasehold run nightly --min-interval 1h --on-unknown skip -- false", 0),
+        ("leasehold run nightly --min-interval 1h --on-unknown skip -- false || test $? = 121", 0),
         ("leasehold run failing --min-interval 1.5h --on-unknown run -- false", 1),
         ("leasehold run failing --min-interval 1h30m -- true", 122),
         ("leasehold run job --endpoints $LEASEHOLD_ENDPOINTS --namespace lh -- leasehold run job -n -- true", 122),
