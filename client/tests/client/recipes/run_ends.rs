@@ -52,7 +52,9 @@ async fn each_way_to_end_a_run_gives_its_refusal() {
                 "released" => job_here.acquire().await.unwrap().release().await.unwrap(),
                 "dropped" => drop(job_here.acquire().await),
                 "marked" => {
-                    drop(job_here.and("a").run(async |lease| lease.by_name("a").unwrap().mark_failed()).await);
+                    drop(
+                        job_here.and("a").run(async |lease| lease.by_name("a").unwrap().mark_failed()).await,
+                    );
                 }
                 "marked and dropped" => job_here.acquire().await.unwrap().mark_failed(),
                 "panics" => drop(job_here.run(async |_| panic!("on purpose")).await),
