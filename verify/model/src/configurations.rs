@@ -9,7 +9,6 @@ use crate::continuity::{Continuity, EARNED};
 use crate::directory::{self, Directory};
 use crate::failovers::Failovers;
 use crate::membership::{self, Membership};
-use crate::processes::Processes;
 use crate::properties::{
     ACTING_OVERLAP, CLAIMED, DEGRADED, EXCLUSION, GIVEN_TO_STALE_HOLDER, GRANTED, HANDED_OVER, LATCHED,
     ORDER, PROGRESS, RENEWED, RETRIED, Sometimes, TOKENS, UNHEARD,
@@ -18,6 +17,7 @@ use crate::records::{self, Records};
 use crate::replacements::Replacements;
 use crate::rules::{ModelMutation, Rules, Tokens};
 use crate::state::{Op, State};
+use crate::succession::{self, Succession};
 use crate::world::World;
 
 /// A configuration: a part of the model with its bounds.
@@ -40,7 +40,7 @@ pub enum Subject {
     World(World),
     Continuity(Continuity),
     Membership(Membership),
-    Processes(Processes),
+    Succession(Succession),
     Failovers(Failovers),
     Records(Records),
     Replacements(Replacements),
@@ -85,11 +85,6 @@ impl ModelConfig {
         Self { name, depth: None, quick: false, subject: Subject::Continuity(continuity) }
     }
 
-    fn processes(name: &'static str, ttl: u8, rounds: u8, changes: u8) -> Self {
-        let processes = Processes { mutation: None, ttl, rounds, changes };
-        Self { name, depth: None, quick: false, subject: Subject::Processes(processes) }
-    }
-
     fn failovers(name: &'static str, ttl: u8, failovers: u32, rosters: usize, is_established: bool) -> Self {
         let failovers = Failovers { mutation: None, ttl, failovers, rosters, is_established };
         Self { name, depth: None, quick: false, subject: Subject::Failovers(failovers) }
@@ -132,8 +127,8 @@ impl ModelConfig {
             Subject::Directory(directory) => {
                 explore(Directory { mutation, ..*directory }, self.depth, threads)
             }
-            Subject::Processes(processes) => {
-                explore(Processes { mutation, ..*processes }, self.depth, threads)
+            Subject::Succession(succession) => {
+                explore(Succession { mutation, ..*succession }, self.depth, threads)
             }
         }
     }
@@ -189,7 +184,10 @@ pub fn configurations() -> Vec<ModelConfig> {
         quick,
         subject: Subject::Directory(directory),
     });
-    [asking(), waiting(), membership.chain(records).chain(directories).collect()].concat()
+    let successions = succession::configurations::all().into_iter().map(|(name, quick, succession)| {
+        ModelConfig { name, depth: None, quick, subject: Subject::Succession(succession) }
+    });
+    [asking(), waiting(), membership.chain(records).chain(directories).chain(successions).collect()].concat()
 }
 
 /// Configurations with a wait queue. They begin with an earlier holder's lock and its pending release.
@@ -263,8 +261,6 @@ fn asking() -> Vec<ModelConfig> {
     vec![
         ModelConfig::continuity("continuity, two faults", 2).quick(),
         ModelConfig::continuity("continuity, four faults", 4).quick(),
-        ModelConfig::processes("processes, one round", 2, 1, 2).quick(),
-        ModelConfig::processes("processes, two rounds", 2, 2, 3),
         ModelConfig::replacements("two addresses lead to empty servers", 2).quick(),
         ModelConfig::failovers("failovers, one member, two changes", 1, 1, 3, true).quick(),
         ModelConfig::failovers("failovers, three members, one change", 1, 3, 2, true).quick(),
@@ -384,9 +380,8 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         .into_iter()
         .chain(records::configurations::mutations())
         .chain(directory::mutations())
+        .chain(succession::configurations::mutations())
         .map(|(mutation, configuration, property)| test(mutation, configuration, property));
-    let processes =
-        |mutation| MutationTest { mutation, configuration: "processes, one round", property: EXCLUSION };
     let failovers = |mutation| MutationTest {
         mutation,
         configuration: "failovers, one member, two changes",
@@ -464,12 +459,6 @@ pub fn mutation_tests() -> Vec<MutationTest> {
         test(C::EmptyMajorityMoved, "two addresses lead to empty servers", EXCLUSION),
         // No rule closes this history either.
         test(C::RepointedInTurn, "two addresses lead to empty servers", EXCLUSION),
-        processes(C::ProcessesUnknown),
-        processes(C::OneWitness),
-        processes(C::SucceedsAtOnce),
-        processes(C::NobodyToldOfSuccessor),
-        processes(C::RoundOfTwoProcesses),
-        processes(C::OldRepliesOfOthers),
     ];
     mutation_tests.extend(of_sets);
     mutation_tests

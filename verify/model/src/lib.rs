@@ -20,7 +20,7 @@
 //! |---|---|---|
 //! | `world` | three endpoints and up to three clients, with renewals, grace locks, the wait queue, claims, lost data and clocks | Tokens are unique and grow. The lock can always be granted again. |
 //! | `continuity` | one endpoint that loses data, evicts a lock, is promoted, is upgraded or is declared new | It never votes while a vote that it has forgotten may still count. |
-//! | `processes` | two servers that run with the data of one member | |
+//! | `succession` | new processes that enter a roster and catch up, in sets of one, three and five; old processes that keep running, and standbys; clients of 0.2.0, and the upgrade from library 16 | Tokens grow. A job's start is known or in doubt. A released lease's copy does not stay. A new process votes without a wait. |
 //! | `replacements` | two addresses that lead to empty servers at once, while the old servers keep their connections | An operator's move lets the new servers grant. |
 //! | `failovers` | three members, each of which gets a new primary while the old one may keep running; clients may propose any roster | |
 //! | `records` | up to three sets in turn, with different longest TTLs; repeated losses of all data; disks and replicas that miss a set | Grants resume if a majority names the latest set. |
@@ -40,6 +40,15 @@
 //!   commands run at once.
 //! * `failovers` has one successor for each member and at most four rosters. It has no renewals, tokens or moves,
 //!   and does not check progress; the simulator covers those.
+//! * `succession` has one name, and so one page for each source. It has up to three new processes and three rosters,
+//!   and one proposal under way at a time. Most of its configurations have a TTL of one tick, and so no renewals. A
+//!   client reads the members' state in the step that acts on it, and a vote's reply arrives at once or never. A new
+//!   process of an ordinary set starts with library 17.
+//! * `succession` has grace locks only as copies, and stores a job's start with the vote for its lease. A clock's jump is
+//!   noticed at once, and a move is only its wait. It leaves out revocations, addresses, servers without room, and the
+//!   `hold` of 0.2.0, whose clients also wait by themselves. It shows that progress is possible, but not that it is certain.
+//! * `succession` does not combine all faults. Its set of five has one restart. An old process beside a silent member, and
+//!   two old processes at once, can cause two holders.
 //! * `records` makes each move and each change of the roster a single step, and watches one lease. If a move
 //!   replaces servers, the members that stay keep their record.
 //! * `directory` has no tokens, and does not check progress.
@@ -57,8 +66,8 @@
 //! * [`world`]: all steps that may follow a state, including time and faults.
 //! * [`continuity`]: how an endpoint detects that it may have forgotten votes.
 //! * [`membership`]: which endpoints belong to a set, and how that changes.
-//! * [`processes`]: two servers with the same member's data.
-//! * [`failovers`]: the same in a set that is made for failovers.
+//! * [`succession`]: how a new process takes a member's place, and catches up.
+//! * [`failovers`]: arbitrary rosters in a set that is made for failovers.
 //! * [`replacements`]: empty servers that take the addresses of running members.
 //! * [`records`]: servers whose record is out of date, because they have missed a later set.
 //! * [`directory`]: a set that lists other sets, and gives permits for them.
@@ -72,11 +81,11 @@ pub mod endpoint;
 pub mod failovers;
 pub mod lease;
 pub mod membership;
-pub mod processes;
 pub mod properties;
 pub mod records;
 pub mod replacements;
 pub mod rules;
 pub mod state;
+pub mod succession;
 pub mod wait_queue;
 pub mod world;

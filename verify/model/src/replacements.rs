@@ -2,7 +2,7 @@
 //! stays connected, and the other connects afterwards. No client creates a set.
 //!
 //! Members check each other's processes only in pairs. So each old server is given the best case: it never votes together with a new
-//! server while that one's predecessor runs. [`processes`](crate::processes) explores that rule. Nothing checks the new pair.
+//! server while that one's predecessor runs. [`succession`](crate::succession) explores that rule. Nothing checks the new pair.
 
 use stateright::{Model, Property};
 

@@ -123,18 +123,96 @@ pub enum ModelMutation {
     NoSecondLook,
     /// a move is not saved to disk
     MoveNotSaved,
-    /// two servers with one member's data both vote
-    ProcessesUnknown,
-    /// one member decides which process counts
-    OneWitness,
-    /// a new process replaces the old one at once
+    /// any two members' votes count together
+    AnyVotesPair,
+    /// a sealed lock's token is raised
+    SealedLockRaised,
+    /// a waiter gets its sealed lock again
+    SealedLockAcquired,
+    /// a copy is not sealed
+    CopyUnsealed,
+    /// a hand-over counts for an earlier roster
+    HandOverOfOldRoster,
+    /// pages of another roster count
+    PagesOfAnyRoster,
+    /// a process copies from all others but one
+    OneSourceLeftOut,
+    /// an unconfirmed process serves pages
+    UnconfirmedServesPages,
+    /// pages count after the entries have changed
+    CursorsKept,
+    /// a set of one catches up
+    OnlyServerCatchesUp,
+    /// only one owner's lock is copied
+    OneOwnerCopied,
+    /// a third owner's copy displaces the second
+    ThirdOwnerDisplaces,
+    /// a renewal ignores another owner's copy
+    RenewalIgnoresCopy,
+    /// a hand-over ignores another owner's copy
+    HandOverIgnoresCopy,
+    /// a page brings a released lock back
+    NoTombstone,
+    /// copies are not passed on
+    CopiesNotPassedOn,
+    /// a wait for lost memory is not passed on
+    MemoryWaitNotPassedOn,
+    /// a firm wait is not passed on
+    FirmWaitNotPassedOn,
+    /// the largest token is not passed on
+    TokensNotPassedOn,
+    /// a job's start is not passed on
+    StartNotPassedOn,
+    /// a doubt about jobs is not passed on
+    DoubtNotPassedOn,
+    /// a source vouches for jobs of library 16
+    OldKeysVouchedFor,
+    /// a process that cannot catch up does not wait
+    NoMemoryWait,
+    /// catching up ends a firm wait
+    FirmWaitEnded,
+    /// a confirmation ignores the others' votes
+    OutlastedIgnored,
+    /// a blank server makes the others enter again
+    NewcomerHeeded,
+    /// a confirmation ignores the others' waits
+    WitnessWaitIgnored,
+    /// a confirmation adds no doubt about jobs
+    ConfirmedWithoutDoubt,
+    /// a late member takes a process without a wait
+    BusyMemberKeepsEntry,
+    /// a late member's earlier votes are ignored
+    OutlastingMemberKeepsEntry,
+    /// a confirmation skips a member that was named
+    NamedMemberSkipped,
+    /// one epoch names different members
+    EpochOmitsMembers,
+    /// a client ignores a member that disagrees
+    DisputeIgnored,
+    /// a roster brings a barred process back
+    BarredProposed,
+    /// a rival runs beside a silent member
+    RivalBesideSilence,
+    /// pages follow an unmarked vote
+    PagesAfterUnmarked,
+    /// an unmarked vote follows a page
+    UnmarkedAfterPages,
+    /// an unmarked vote follows catching up
+    UnmarkedAfterCatchingUp,
+    /// an introduced process counts at once
     SucceedsAtOnce,
-    /// clients do not learn of a new process
-    NobodyToldOfSuccessor,
-    /// a round mixes votes for two processes
-    RoundOfTwoProcesses,
-    /// clients trust older replies of other members
-    OldRepliesOfOthers,
+    /// an application hides a member's votes
+    ApplicationUntimed,
+    /// a roster ignores the last application
+    RosterReturnsAtOnce,
+    /// a barred process is introduced
+    BarredIntroduced,
+    /// pages follow an upgrade at once
+    PagesAfterUpgrade,
+    /// an upgrade drops an application's timer
+    UpgradeDropsTimer,
+    /// an upgrade forgets the last vote
+    UpgradeForgetsVotes,
     /// a lock key of library 16 is evicted unnoticed
     EvictionsUncounted,
     /// an upgrade ignores the lock keys of library 16
