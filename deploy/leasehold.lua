@@ -6,7 +6,7 @@
 --
 --   lh_ready   reports whether this server may vote, for health checks and operators
 --   lh_new     declares that this server has never voted, so that it need not wait
---   lh_join    joins this server to a set, and handles other membership requests (join.lua)
+--   lh_join    joins this server to a set, and handles other membership requests, such as catching up (join.lua)
 --   lh_look    gives the same reply if that changes nothing, so that it can be sent before a login has succeeded (join.lua)
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
@@ -23,6 +23,7 @@
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
 --   lh:fence:max      the largest token, to within a second: see tokens.lua. Never expires
 --   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
+--   lh:run:NAME       that job's last run, for operators. Expires
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
 --   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.
@@ -55,6 +56,13 @@ local function read_clock()
   return time[1] * 1000000 + time[2]
 end
 
+local drawn = 0
+-- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
+local function random_id()
+  drawn = drawn + 1
+  return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
+end
+
 -- Returns a whole number as text. Formatting costs almost as much as a command, so a text that already has this value is used instead.
 local function text_of(number, likely)
   return number == tonumber(likely) and likely or format('%.0f', number)
@@ -72,18 +80,23 @@ local function is_forbidden(failure)
   return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
-local read_peers, peers_text, introduce
-do -- peers.lua
--- Tracks which process votes as each of the other members. Two servers may have the data of one member: after a data folder was
--- copied, or while an upgraded server starts before the old one has stopped. Clients introduce the processes that they reach to
--- the other members. A client counts a member's vote together with this server's only if this server knows the same process.
+local NOBODY, member_ids, read_peers, peers_text, add_address, generation_of, draw_process, readdress
+do -- addresses.lua
+-- luacheck: globals NOBODY member_ids read_peers peers_text add_address generation_of draw_process readdress space
+-- luacheck: read globals match gmatch format concat sub random_id
 --
--- A new process replaces the old one once all leases granted with the old one have ended. Until then,
--- a client that still reaches the old one objects, and the old one keeps its place. Each change alters
--- this server's voter text, so every client looks at this server again before it votes for them.
+-- What a record says of the members besides their ids.
+--   peers      in an ordinary set: each other member's last known process, and the further addresses by which clients reach it
+--   replaced   for each member that an operator has given another server, how often: its generation
 
-local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
+NOBODY = '0000000000000000' -- in place of a process
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
+
+function member_ids()
+  local ids = {}
+  for id in gmatch(space.members, '(%x+)@') do ids[#ids + 1] = id end
+  return ids
+end
 
 function read_peers(text)
   local peers = {}
@@ -95,30 +108,15 @@ function read_peers(text)
   return peers
 end
 
--- Replaces the process with the next one when it is due.
-local function update_peer(peer)
-  if peer.next and now_us >= peer.next_us then peer.process, peer.next = peer.next, nil end
-end
-
--- Returns the peers, sorted by id, or `-` if there are none. A record has ID:PROCESS:ADDRESS|...,... and a
--- reply has ID:PROCESS:NEXT:MS:ADDRESS|...,... NEXT replaces PROCESS in MS milliseconds, and may be empty.
-function peers_text(is_answer)
+-- Returns ID:PROCESS:ADDRESS|...,... sorted by id, or `-` if there are no peers. `process_text` gives a peer's PROCESS.
+function peers_text(process_text)
   local texts = {}
-  for id, peer in pairs(space.peers) do
-    update_peer(peer)
-    local next_text = ''
-    if is_answer then
-      next_text = ':' .. (peer.next or '') .. ':' .. (peer.next and math.ceil((peer.next_us - now_us) / 1000) or 0)
-    end
-    -- The record already names the next process: the quarantine after a restart outlasts all leases granted with the current one.
-    local process = not is_answer and peer.next or peer.process
-    texts[#texts + 1] = id .. ':' .. process .. next_text .. ':' .. concat(peer.addresses, '|')
-  end
+  for id, peer in pairs(space.peers) do texts[#texts + 1] = id .. ':' .. process_text(peer, id) .. ':' .. concat(peer.addresses, '|') end
   table.sort(texts)
   return #texts > 0 and concat(texts, ',') or '-'
 end
 
-local function add_address(peer, address)
+function add_address(peer, address)
   for _, known in ipairs(peer.addresses) do
     if known == address then return end
   end
@@ -126,27 +124,26 @@ local function add_address(peer, address)
   peer.addresses[#peer.addresses + 1] = address
 end
 
--- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
-function introduce(id, process, address)
-  local peer = space.peers[id] or {process = process, addresses = {}}
-  space.peers[id] = peer
-  update_peer(peer)
-  if process == peer.process then
-    if peer.next then
-      peer.next, peer.objected_us = nil, now_us
-      space.view = space.view + 1
-    end
-    if address ~= '-' then add_address(peer, address) end
-  elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
-    -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often,
-    -- if they reach two new ones. A new applicant inherits the due time of the one it replaces, which
-    -- never counted. The last application counts too, so a replaced process cannot return at once.
-    local over_us = max(space.voted_us, peer.claimed_us or 0) + space.ttl_ms * 1010
-    peer.next_us = peer.next and peer.next_us or max(now_us, over_us)
-    peer.next = process
-    peer.claimed_us = now_us
-    space.view = space.view + 1
+function generation_of(id)
+  return tonumber(match(space.replaced, id .. ':(%d+)') or 0)
+end
+
+-- Returns an id for this process. That of a replaced member begins with the generation, so the others can tell one with older data.
+function draw_process()
+  local generation = generation_of(space.id)
+  return generation > 0 and format('%08x', generation) .. sub(random_id(), 9) or random_id()
+end
+
+-- Gives a member another address, and forgets its earlier ones.
+function readdress(member, generation, address)
+  local replaced = {}
+  for _, id in ipairs(member_ids()) do
+    local count = id == member and generation or generation_of(id)
+    if count > 0 then replaced[#replaced + 1] = format('%s:%d', id, count) end
   end
+  space.replaced = concat(replaced, ',')
+  space.members = string.gsub(space.members, member .. '@[^,]*', function() return member .. '@' .. address end)
+  space.peers[member] = not space.failovers and {process = NOBODY, addresses = {}} or nil
 end
 end
 
@@ -360,20 +357,22 @@ function collect_garbage()
 end
 end
 
-local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, promotion_id, new_space, forget_spaces, read_record, random_id, clock_by_record, write_record, hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms
+local QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers, has_voted, promotion_id, new_space, forget_spaces, read_record, clock_by_record, write_record, hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms, quarantine_for_ms, wait_for_memory, wait_with_others, end_quarantine
 do -- record.lua
 -- luacheck: globals QUARANTINE_MS_MIN QUARANTINE_MS_MAX PROMOTED EVICTED FAILOVERS is_for_failovers promotion_id spaces callers has_voted
--- luacheck: globals new_space forget_spaces read_record random_id clock_by_record write_record hold_votes outlasting_ms start_quarantine
--- luacheck: globals handle_loss quarantine_left_ms space vote_tally job_tally
--- luacheck: read globals call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
+-- luacheck: globals new_space forget_spaces read_record clock_by_record write_record hold_votes outlasting_ms start_quarantine
+-- luacheck: globals quarantine_for_ms
+-- luacheck: globals handle_loss quarantine_left_ms wait_for_memory wait_with_others end_quarantine space vote_tally job_tally
+-- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
 --
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
---   promotion=P
+--   promotion=P firm=US replaced=ID:N,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
 -- this one's. So while both records are equal, this process has all of its member's votes. Otherwise it goes into quarantine: it does not
--- vote until every lease that it voted for has ended. So locks may be only in memory: losing them starts a quarantine.
--- US is the end of a running quarantine, which may outlast that new one. For `view` and `peers`, see peers.lua.
+-- vote until every lease that it voted for has ended, or it has caught up. So locks may be only in memory: losing them starts a quarantine.
+-- `until` is the end of a running quarantine, which may outlast that new one. Catching up does not end it before `firm`.
+-- `view` counts the changes that clients must see before they get another vote. For `peers` and `replaced`, see addresses.lua.
 -- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
@@ -383,6 +382,8 @@ QUARANTINE_MS_MAX = TTL_MS_MAX + TTL_MS_MAX / 100 + 1000
 PROMOTED = 'it was promoted from a replica, or has the data of one, so an earlier primary may have granted leases'
 
 EVICTED = 'keys were evicted, because its memory is full'
+
+local WITH_OTHERS = 'it is a new process, and another member is in quarantine'
 
 FAILOVERS = 'failovers;'
 
@@ -402,22 +403,26 @@ function new_space(name, earlier)
   if not namespace then error({err = 'ERR the first argument must be a space, for example lh@0'}) end
   earlier = earlier or {
     locks = new_notes(vote_tally), graces = new_notes(vote_tally), revocations = new_notes(vote_tally), jobs = new_notes(job_tally),
-    tokens = {counters = {}, floor = 0, folded_us = 0, mark = 0},
+    released = new_notes(vote_tally), tokens = {counters = {}, floor = 0, sealed = 0, folded_us = 0, mark = 0},
   }
   return {
     name = name, database = database,
     lock = namespace .. ':lock:', fence = namespace .. ':fence:', grace = namespace .. ':grace:',
     revoked = namespace .. ':revoked:', client = namespace .. ':client:', wake = namespace .. ':wake:',
     member = namespace .. ':member', handover = namespace .. ':handover',
-    last_start = namespace .. ':started:', mark = namespace .. ':fence:max',
+    last_start = namespace .. ':started:', last_run = namespace .. ':run:', mark = namespace .. ':fence:max',
     locks = earlier.locks, graces = earlier.graces, -- see locks.lua
     revocations = earlier.revocations,              -- the reasons, by owner
+    released = earlier.released,                    -- the owners that have released while pages were on their way
     jobs = earlier.jobs, tokens = earlier.tokens,   -- see jobs.lua and tokens.lua
     record = nil,             -- the record that the data must hold; nil until this process has written it
     expires_ms = 0,           -- when that record expires
-    id = nil, set = '-', started = '0', ttl_ms = 0, members = '-', from = '-',
+    id = nil, set = '-', started = '0', ttl_ms = 0, members = '-', from = '-', replaced = '-',
     voter = false,            -- SET:ID[:VIEW][:PROCESS], which each batch must name; false until the set has started
+    marked = false,           -- the same with the mark of a client from 0.3.0 on: see old_clients.lua
     quarantine_until_us = 0, quarantine_reason = '',
+    firm_until_us = 0,        -- the part of the quarantine that has another cause than lost memory
+    doubt_us = 0,             -- until then, lost memory may have taken the start of a job
     is_unknown = false,       -- whether the quarantine is only a precaution, without a record of earlier votes: lh_new ends it
     is_precaution = false,    -- whether that is also its reason
     is_declared = false,      -- whether an operator has declared it new, and it has not started in a set since
@@ -430,9 +435,14 @@ function new_space(name, earlier)
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
-    view = 0, peers = {},     -- which processes vote as the other members: see peers.lua
+    view = 0, peers = {},
     failovers = false,        -- whether the set is made for failovers
-    roster = nil,             -- in such a set, which processes vote together: see roster.lua
+    roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
+    is_successor = false,     -- whether its member had an earlier process, and this one was never confirmed
+    lack = nil,               -- what it has still to copy: see catch_up.lua
+    copying_until_us = 0,     -- until then, a page may be on its way
+    has_copies = false,       -- whether it has copied a lock
+    unmarked_until_us = 0, paged_until_us = 0, -- see old_clients.lua
     loss = nil,               -- in a cluster, how it lost its record, if that has made it a new process
     is_founder = false,       -- whether this process accepted the set itself
     settled_us = nil,         -- the inspection after which the record was last compared
@@ -458,17 +468,12 @@ function read_record(text)
   if not id or #id ~= 16 then return end
   -- Limit it to the longest possible quarantine: the clock may have been set back since. Library version 4 may have written a negative time.
   space.quarantine_until_us = min(tonumber(until_us), now_us + QUARANTINE_MS_MAX * 1000)
-  space.quarantine_reason = 'it restarted in quarantine'
+  space.quarantine_reason, space.doubt_us = 'it restarted in quarantine', space.quarantine_until_us
+  space.firm_until_us = min(tonumber(match(text, ' firm=(%d+)') or until_us), space.quarantine_until_us)
+  space.replaced = match(text, ' replaced=(%S+)') or '-'
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = id, set, started, tonumber(ttl), members, from
   local view, peers = match(text, ' view=(%d+) peers=(%S+)')
   if view then space.view, space.peers = tonumber(view), read_peers(peers) end
-end
-
-local drawn = 0
--- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
-function random_id()
-  drawn = drawn + 1
-  return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
 end
 
 -- Returns a random time in the far future, before 2^53 ms, so that no two records share it.
@@ -482,6 +487,10 @@ function clock_by_record()
   return (space.expires_ms - call('PTTL', space.member)) * 1000
 end
 
+local function last_process(peer)
+  return peer.next or peer.process
+end
+
 -- Writes the space's record to the data and to memory.
 function write_record()
   callers, space.spans = {}, {}
@@ -490,10 +499,12 @@ function write_record()
   -- After a failover, a connection may stay open and lead to another process.
   space.voter = space.started == '1' and space.set .. ':' .. space.id .. (space.view > 0 and ':' .. space.view or '')
     .. (space.failovers and ':' .. space.process or '')
+  space.marked = space.voter and space.voter .. '+'
   space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
-  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s',
+  local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s'
+    .. ' firm=%.0f replaced=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, peers_text(false), promotion_id)
+    space.quarantine_until_us, space.view, peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms
@@ -506,7 +517,25 @@ function hold_votes(of, lasts_ms, reason, is_precaution)
   if until_us > of.quarantine_until_us then
     of.quarantine_until_us, of.quarantine_reason, of.is_precaution = until_us, reason, is_precaution or false
   end
-  of.is_unknown, of.plain_until_us = false, 0
+  of.firm_until_us, of.is_unknown, of.plain_until_us = max(of.firm_until_us, until_us), false, 0
+end
+
+-- The same for votes that a predecessor has cast. Catching up ends this wait.
+function wait_for_memory(lasts_ms, reason)
+  local firm_until_us = space.firm_until_us
+  hold_votes(space, lasts_ms, reason)
+  space.firm_until_us, space.doubt_us = firm_until_us, max(space.doubt_us, now_us + lasts_ms * 1000)
+end
+
+-- The same for votes that other members have forgotten, which casts no doubt on this one's jobs.
+function wait_with_others(lasts_ms)
+  if lasts_ms <= quarantine_left_ms() then return end
+  if quarantine_left_ms() == 0 then space.quarantine_reason, space.is_precaution = WITH_OTHERS, false end
+  space.quarantine_until_us, space.plain_until_us = now_us + lasts_ms * 1000, 0
+end
+
+function end_quarantine()
+  space.quarantine_until_us, space.firm_until_us, space.doubt_us = 0, 0, 0
 end
 
 -- Returns a wait that outlasts a lease of ttl_ms. It adds 1 % for the drift of the holder's clock, and a second.
@@ -514,9 +543,13 @@ function outlasting_ms(ttl_ms)
   return ttl_ms + floor(ttl_ms / 100) + 1000
 end
 
--- Starts a quarantine that outlasts all leases granted for ttl_ms.
+-- Returns how long a quarantine lasts that outlasts all leases granted for ttl_ms.
+function quarantine_for_ms(ttl_ms)
+  return max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN)
+end
+
 function start_quarantine(of, ttl_ms, reason, is_precaution)
-  hold_votes(of, max(outlasting_ms(ttl_ms), QUARANTINE_MS_MIN), reason, is_precaution)
+  hold_votes(of, quarantine_for_ms(ttl_ms), reason, is_precaution)
 end
 
 -- Handles a loss of keys, which matters only for what is not in memory.
@@ -648,14 +681,16 @@ function sweep_queues()
 end
 end
 
-local PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark, fold_counters
+local PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark, fold_counters, seal_tokens, raise_floor
 do -- tokens.lua
 -- luacheck: globals PROPOSAL_SLACK_US MARK_STEP_US TOKEN_END drawn_from write_mark raise_counter compare_mark fold_counters space
+-- luacheck: globals seal_tokens raise_floor
 -- luacheck: read globals call read_text match format max now_us
 --
 -- The largest token of each stripe, in this library's memory. `space.tokens` has these fields:
 --   counters   the largest token of each stripe that was used lately, by its number: texts would burden the garbage collector
 --   floor      no token of any other stripe is larger
+--   sealed     no lock has a larger token that is a copy, or older than the roster's last change
 --   folded_us  when tokens last moved from the first to the second
 --   mark       the token in the key lh:fence:max. No token is more than MARK_STEP_US larger
 --
@@ -684,6 +719,19 @@ function raise_counter(stripe, token)
   space.tokens.counters[stripe] = token
 end
 
+-- Takes over another member's sealed token, so that every later token is larger.
+function raise_floor(token)
+  local tokens = space.tokens
+  if token > tokens.mark + MARK_STEP_US then write_mark(token) end
+  tokens.floor, tokens.sealed = max(tokens.floor, token), max(tokens.sealed, token)
+end
+
+function seal_tokens()
+  local tokens = space.tokens
+  for _, token in pairs(tokens.counters) do tokens.floor = max(tokens.floor, token) end
+  tokens.counters, tokens.sealed = {}, tokens.floor
+end
+
 -- Call this when the data may have changed. A larger mark is another process's, and a smaller one is out of date.
 function compare_mark()
   local tokens, found = space.tokens, tonumber(match(read_text(space.mark) or '', '^%d+$') or 0)
@@ -705,6 +753,182 @@ function fold_counters(tokens)
     end
   end
   tokens.counters, tokens.folded_us = recent, now_us
+end
+end
+
+local NO_ENTRY, ALL_HEARD, LAST_CURSOR, LATE_US, process_of, place_of_member, bar, is_barred, begin_copying, new_roster, start_roster, outlast, set_entry
+do -- entries.lua
+-- luacheck: globals NO_ENTRY process_of place_of_member bar is_barred begin_copying new_roster start_roster outlast set_entry
+-- luacheck: globals space ALL_HEARD LAST_CURSOR LATE_US
+-- luacheck: read globals find sub max now_us NOBODY member_ids generation_of is_for_failovers seal_tokens
+--
+-- Which processes this one votes with. A member's old process may keep serving some clients after a new one has taken its place. So each
+-- process has a roster, with an entry PROCESS:SINCE for each member. SINCE is the epoch of the roster with which the process entered.
+-- Clients count two votes together only if each process has the other's entry. roster.lua changes the entries.
+--
+-- In an ordinary set, a process starts with the entries of its record, whose SINCE is 0. So it votes with nobody until the others take it.
+
+NO_ENTRY = NOBODY .. ':0'
+ALL_HEARD = 32767 -- a bit for each member
+LAST_CURSOR = 4000 -- follows a member's last page: see pages.lua
+LATE_US = 1000000 -- an older page would prolong locks and the intervals of jobs too much
+local BARRED_MAX = 16
+local SETTLING_US = 100000 -- after this time, short leases have ended, and the others have spread, so that their releases come here too
+
+function process_of(entry)
+  return sub(entry, 1, 16)
+end
+
+-- Returns the place of a member in the roster, or nil.
+function place_of_member(member)
+  for at, id in ipairs(member_ids()) do
+    if id == member then return at end
+  end
+end
+
+-- In an ordinary set, a process that was given up for another never returns. Otherwise clients with an old list of servers could bring
+-- a majority of them back, beside their successors.
+function bar(process)
+  if process == NOBODY or space.failovers or find(space.barred, process, 1, true) then return end
+  space.barred = sub(process .. (space.barred ~= '' and ',' or '') .. space.barred, 1, 17 * BARRED_MAX - 1)
+end
+
+function is_barred(id, process)
+  local generation = generation_of(id)
+  return find(space.barred, process, 1, true) or generation > 0 and tonumber(sub(process, 1, 8), 16) ~= generation
+end
+
+-- Notes that this process lacks what the other members know: see catch_up.lua. Whatever it has copied so far counts for nothing.
+function begin_copying()
+  local cursors = {}
+  for at, id in ipairs(member_ids()) do cursors[at] = id == space.id and LAST_CURSOR or 0 end
+  space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, wait_until_us = 0, doubt_us = 0} or nil
+  space.copying_until_us = space.lack and now_us + LATE_US or 0
+end
+
+function new_roster()
+  local roster = {epoch = '0', entries = {}, outlasted_us = {}, heard = 0, proposed_us = now_us}
+  for at in ipairs(member_ids()) do roster.entries[at], roster.outlasted_us[at] = NO_ENTRY, 0 end
+  return roster
+end
+
+-- Gives a process that has just become a member its first roster. In a set for failovers it has none, whatever its data was.
+function start_roster()
+  space.roster = nil
+  if space.started ~= '1' or is_for_failovers(space.members) then return end
+  space.roster = new_roster()
+  for at, id in ipairs(member_ids()) do
+    local peer = space.peers[id]
+    space.roster.entries[at] = (id == space.id and space.process or peer and not peer.next and peer.process or NOBODY) .. ':0'
+  end
+  space.roster.is_confirmed = true
+end
+
+-- Notes that a lease may last until then that this process has granted with an earlier process of the member at this place.
+function outlast(at, until_us)
+  local ends = space.roster.outlasted_us
+  ends[at] = max(ends[at], until_us)
+end
+
+function set_entry(at, entry)
+  local entries = space.roster.entries
+  local earlier = process_of(entries[at])
+  -- The margin is for the clocks of a holder and of the successor.
+  if earlier ~= NOBODY and earlier ~= process_of(entry) and space.voted_us > space.quarantine_until_us then
+    outlast(at, space.voted_us + space.ttl_ms * 1020)
+  end
+  entries[at] = entry
+  seal_tokens()
+  if space.lack then begin_copying() end
+end
+end
+
+local old_peer_text, tell_old_clients, introduce, hold_for_old_client, admit_old_batch, shut_out_old_clients
+do -- old_clients.lua
+-- luacheck: globals old_peer_text tell_old_clients introduce hold_for_old_client admit_old_batch shut_out_old_clients space
+-- luacheck: read globals match max now_us outlasting_ms wait_for_memory
+-- luacheck: read globals NOBODY NO_ENTRY add_address process_of place_of_member is_barred set_entry outlast
+--
+-- Serves the clients of 0.2.0, which know no rosters in an ordinary set. They count two votes together if each member's `peers` has the
+-- other's process. They introduce a new process, which replaces the old one once all leases granted with that have ended. Until then, a
+-- client that still reaches the old one objects. This file keeps those peers and the roster in step.
+--
+-- Such a client may count an old process's vote for a second after it was given up, so catching up is not safe beside it. Newer clients
+-- mark their voter text. A server takes part in catching up, or runs unmarked batches, and lets the longest TTL pass in between.
+
+local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
+local CAUGHT_UP = 'a server has just caught up, so clients before 0.3.0 get no vote for up to 31 s: wait, or upgrade this client'
+
+-- Replaces the process with the next one when it is due.
+local function update_peer(peer, id)
+  if not peer.next or now_us < peer.next_us then return end
+  peer.process, peer.next = peer.next, nil
+  local at = place_of_member(id)
+  if space.roster and space.roster.entries[at] == NO_ENTRY then set_entry(at, peer.process .. ':0') end
+end
+
+-- Returns PROCESS:NEXT:MS for a reply. NEXT replaces PROCESS in MS milliseconds, and may be empty.
+function old_peer_text(peer, id)
+  update_peer(peer, id)
+  return peer.process .. ':' .. (peer.next or '') .. ':' .. (peer.next and math.ceil((peer.next_us - now_us) / 1000) or 0)
+end
+
+-- Shows the process of a new entry as one that has applied, and to which nobody can object.
+function tell_old_clients(at, id, process)
+  local peer = space.peers[id] or {process = process, addresses = {}}
+  space.peers[id] = peer
+  if peer.process == process then
+    peer.next = nil
+  else
+    local claimed_us = peer.next == process and 0 or peer.claimed_us or 0
+    peer.next_us = max(now_us, space.roster.outlasted_us[at], claimed_us + space.ttl_ms * 1010)
+    peer.process, peer.next, peer.claimed_us = NOBODY, process, now_us
+  end
+end
+
+-- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
+function introduce(id, process, address)
+  local at = place_of_member(id)
+  if not (at and space.roster) or space.failovers or id == space.id or is_barred(id, process) then return end
+  if not space.peers[id] then
+    space.peers[id] = {process = process, addresses = {}}
+    set_entry(at, process .. ':0')
+  end
+  local peer = space.peers[id]
+  update_peer(peer, id)
+  if process == peer.process then
+    if peer.next then
+      peer.next, peer.objected_us, space.view = nil, now_us, space.view + 1
+      set_entry(at, process .. ':0')
+    end
+    if address ~= '-' then add_address(peer, address) end
+  elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
+    -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often, if they reach two new ones. A new
+    -- applicant inherits the due time of one that has never counted. The last application counts too, so a replaced process cannot
+    -- return at once.
+    local over_us = max(space.voted_us, peer.claimed_us or 0) + space.ttl_ms * 1010
+    peer.next_us = peer.next and process_of(space.roster.entries[at]) == NOBODY and peer.next_us or max(now_us, over_us)
+    peer.next, peer.claimed_us, space.view = process, now_us, space.view + 1
+    set_entry(at, NO_ENTRY)
+    outlast(at, space.voted_us > space.quarantine_until_us and peer.next_us or 0)
+  end
+end
+
+-- Delays the votes of a process that the client does not count yet. One that has entered by a roster has got its wait from that.
+function hold_for_old_client(lasts_ms)
+  local roster = space.roster
+  local own = roster and roster.is_confirmed and roster.entries[place_of_member(space.id)]
+  if not own or match(own, ':0$') then wait_for_memory(lasts_ms, 'another server had its place, and may still vote') end
+end
+
+-- Notes a batch with an unmarked voter text. Returns why it gets no vote, or false. It counts even then, so that pages stop.
+function admit_old_batch()
+  space.unmarked_until_us = now_us + outlasting_ms(space.ttl_ms) * 1000
+  return now_us < space.paged_until_us and CAUGHT_UP
+end
+
+function shut_out_old_clients()
+  space.paged_until_us = now_us + outlasting_ms(space.ttl_ms) * 1000
 end
 end
 
@@ -767,11 +991,14 @@ function count_eavesdroppers(of)
   return type(heard) == 'number' and heard or 0
 end
 
+local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us', 'inherited_until_us', 'copying_until_us',
+  'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
+
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)
-  of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.keys_until_us = of.voted_us - step_us, max(0, of.keys_until_us - step_us)
-  of.inherited_until_us = max(0, of.inherited_until_us - step_us)
+  for _, field in ipairs(DEADLINES) do of[field] = max(0, of[field] - step_us) end
+  for at, until_us in ipairs(of.roster and of.roster.outlasted_us or {}) do of.roster.outlasted_us[at] = max(0, until_us - step_us) end
+  if of.lack then of.lack.turn_us = of.lack.turn_us - step_us end
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -841,6 +1068,7 @@ local function sweep(of, share)
   local latest_us = now_us + TTL_MS_MAX * 1000
   sweep_notes(of.locks, share, latest_us)
   sweep_notes(of.graces, share, latest_us)
+  sweep_notes(of.released, share, latest_us)
   sweep_notes(of.revocations, share, math.huge)
   sweep_notes(of.jobs, share, math.huge)
   fold_counters(of.tokens)
@@ -1008,6 +1236,7 @@ do -- settle.lua
 -- luacheck: read globals is_for_failovers promotion_id new_space read_record random_id clock_by_record write_record hold_votes start_quarantine
 -- luacheck: read globals handle_loss quarantine_left_ms compare_mark inspected_us is_promoted has_replicated history is_cluster CLUSTER
 -- luacheck: read globals counts_only_writes check_write may_lock_all adopt_counters adopt_expected
+-- luacheck: read globals wait_for_memory quarantine_for_ms draw_process start_roster begin_copying
 --
 -- Compares a space's memory with its data. The server must have been inspected first.
 
@@ -1090,18 +1319,25 @@ function settle(name)
       space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
-      space.process = space.process or random_id()
-      is_successor = space.started == '1' and is_for_failovers(space.members)
+      space.process, is_successor = space.process or draw_process(), space.started == '1'
+      space.is_successor = is_successor
+      start_roster()
+      if is_successor then begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
       is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
     -- A record of a set that had not started does not tell in which set the server has voted since.
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
-    if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
+    local is_ordinary = not is_for_failovers(space.members)
+    if not is_successor then
+      start_quarantine(space, ttl_ms, reason, is_precaution)
+    elseif is_ordinary then
+      wait_for_memory(quarantine_for_ms(ttl_ms), reason)
+    end
     -- Only a process that has been a replica since another one wrote the record has inherited it. Its primary may still vote.
     local written_after = is_doubtful and has_replicated and match(found or '', ' promotion=(%x+)')
-    if written_after and written_after ~= promotion_id and space.started == '1' and not is_successor then
+    if written_after and written_after ~= promotion_id and is_successor and is_ordinary then
       space.inherited_until_us = space.quarantine_until_us
     end
     space.is_unknown, space.is_declared, space.noticed_us, space.may_have_counters = space.set == '-', false, now_us, true
@@ -1127,19 +1363,25 @@ function settle(name)
 end
 end
 
-local GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, is_owned, token_of, hold, take, yes, unless_revoked, extend, restore, advance_token, grace, validate
+local GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, SEVERAL, SEALED, is_owned, token_of, hold, take, yes, as_holder, unless_revoked, extend, restore, advance_token, grace, validate
 do -- locks.lua
--- luacheck: globals GRANTED RELEASED HELD MISSING SUPERSEDED QUARANTINED TTL_TOO_LONG REFUSED WAITING has_voted space
--- luacheck: globals is_owned token_of hold take yes unless_revoked extend restore advance_token grace validate
+-- luacheck: globals GRANTED RELEASED HELD MISSING SUPERSEDED QUARANTINED TTL_TOO_LONG REFUSED WAITING SEVERAL SEALED has_voted space
+-- luacheck: globals is_owned token_of hold take yes as_holder unless_revoked extend restore advance_token grace validate
 -- luacheck: read globals find sub byte format min max now_us quarantine_ms note_on set_note left_ms_of
 -- luacheck: read globals PROPOSAL_SLACK_US TOKEN_END drawn_from raise_counter
 --
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at all. A lock is a note with the text OWNER:TOKEN,
 -- and a grace lock one with the text OWNER. Both have the key NAMESPACE:lock:NAME, which the fast path gets from its caller.
+--
+-- Copies from other members may give the two different owners. Either may hold the lease, so the name is disputed until one has gone.
 
 -- Reply codes.
 GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING = 1, 2, 3, 4, 6, 7, 8, 9, 10
 
+SEVERAL = '00000000000000000000000000000000' -- the owner of a grace lock that stands for the copies of several
+-- The refusal to settle the token of a lock that is a copy, or that a new process may have copied. That process would miss the token.
+SEALED = 'a member has got a new process since this lock was set'
+local DISPUTED = 'it has copied the lock of another owner from another member'
 local COLON = 58
 
 function is_owned(held, owner)
@@ -1172,6 +1414,19 @@ end
 function yes(token)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
   return GRANTED, token
+end
+
+-- Refuses a holder's operation while the name is disputed. HELD would end the lease, so it needs proof that the caller's lock is not
+-- among those that are still to be copied.
+function as_holder(operation)
+  return function(name, ...)
+    local graced = note_on(space.graces, space.lock .. name)
+    local held = graced and note_on(space.locks, space.lock .. name)
+    if graced == SEVERAL or held and not is_owned(held, graced) then return REFUSED, DISPUTED end
+    local code, value = operation(name, ...)
+    if code == HELD and quarantine_ms > 0 and space.has_copies then return QUARANTINED, quarantine_ms end
+    return code, value
+  end
 end
 
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
@@ -1214,6 +1469,7 @@ function advance_token(name, owner, token, stripe)
   if not held then return MISSING, 0 end
   if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
   if token_of(held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
+  if token_of(held) <= space.tokens.sealed then return REFUSED, SEALED end
   raise_counter(tonumber(stripe), tonumber(token))
   set_note(space.locks, lock, owner .. ':' .. token, end_us)
   return yes(tonumber(token))
@@ -1237,10 +1493,10 @@ function validate(name, owner)
   local lock = space.lock .. name
   local held, end_us = note_on(space.locks, lock)
   if held and is_owned(held, owner) then return yes(token_of(held)) end
-  if not held then held, end_us = note_on(space.graces, lock) end
-  if not held then return MISSING, 0 end
-  if held == owner then return yes(0) end
-  return HELD, left_ms_of(end_us)
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced == owner then return yes(0) end
+  if not (held or graced) then return MISSING, 0 end
+  return HELD, left_ms_of(end_us or grace_us)
 end
 end
 
@@ -1422,8 +1678,8 @@ end
 local acquire, release
 do -- acquire_release.lua
 -- luacheck: globals acquire release
--- luacheck: read globals space quarantine_ms note_on drop_note left_ms_of why_full is_owned token_of hold take
--- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED
+-- luacheck: read globals space now_us quarantine_ms note_on set_note drop_note left_ms_of why_full is_owned token_of hold take
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED LATE_US
 -- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
 --
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
@@ -1455,6 +1711,7 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
       return REFUSED, 'it has run out of tokens for this name'
     end
     if is_owned(held, owner) then
+      if token_of(held) <= space.tokens.sealed then return REFUSED, SEALED end
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
       if ticket then hold(lock, held, ttl, end_us) end
       return GRANTED, token_of(held)
@@ -1469,6 +1726,8 @@ end
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 function release(name, owner)
   local lock = space.lock .. name
+  -- A page that is on its way must not bring the lock back.
+  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + LATE_US) end
   local is_own_grace = note_on(space.graces, lock) == owner
   if is_own_grace then drop_note(space.graces, lock) end
   local held, end_us = note_on(space.locks, lock)
@@ -1490,7 +1749,7 @@ end
 local lost_jobs_us, last_start, record_start
 do -- schedule.lua
 -- luacheck: globals lost_jobs_us last_start record_start
--- luacheck: read globals max now_us space note_on left_ms_of has_evicted handle_loss EVICTED read_job write_job is_owned yes
+-- luacheck: read globals max now_us quarantine_ms space note_on left_ms_of has_evicted handle_loss EVICTED read_job write_job is_owned yes
 -- luacheck: read globals GRANTED HELD MISSING QUARANTINED
 --
 -- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
@@ -1498,14 +1757,14 @@ do -- schedule.lua
 -- Returns the time after which this server has forgotten no record.
 function lost_jobs_us()
   if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  return max(space.quarantine_until_us, space.lost_job_us)
+  return max(space.firm_until_us, space.doubt_us, space.lost_job_us)
 end
 
 -- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
 function last_start(name, _, period)
   local text, left_ms = read_job(space.last_start .. name)
   if text then return HELD, left_ms end
-  if now_us - lost_jobs_us() < tonumber(period) * 1000 then return QUARANTINED, 0 end
+  if quarantine_ms > 0 or now_us - lost_jobs_us() < tonumber(period) * 1000 then return QUARANTINED, 0 end
   return GRANTED, 0
 end
 
@@ -1522,10 +1781,11 @@ local LENGTHS, run_operation, at, is_plain, is_restricted, begin, begin_votes
 do -- batch.lua
 -- luacheck: globals functions LENGTHS run_operation at begin begin_votes is_plain is_restricted space now_us quarantine_ms trouble
 -- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
--- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED unless_revoked acquire release extend restore_or_claim advance_token
--- luacheck: read globals INSPECTION_US counts_evictions grace validate keep_place last_start record_start
+-- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED as_holder unless_revoked acquire release extend
+-- luacheck: read globals restore_or_claim advance_token INSPECTION_US counts_evictions grace validate keep_place
+-- luacheck: read globals last_start record_start admit_old_batch
 --
--- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
+-- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be, with a + after it.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
 --   q NAME OWNER PROPOSAL STRIPE TTL TICKET   acquire or wait
@@ -1543,8 +1803,8 @@ do -- batch.lua
 local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
-  q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, m = last_start, t = record_start,
+  q = acquire, k = keep_place, e = unless_revoked(as_holder(extend)), h = unless_revoked(as_holder(restore_or_claim)), r = advance_token,
+  s = unless_revoked(as_holder(grace)), v = validate, x = release, m = last_start, t = as_holder(record_start),
 }
 -- The number of arguments of each operation, including its letter.
 LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, m = 4, t = 4}
@@ -1593,12 +1853,13 @@ end
 function begin_votes(name, voter)
   local reason = begin(name)
   if reason then return reason end
-  if voter ~= space.voter then return 'it does not vote as this member of this set' end
+  if voter ~= space.marked and voter ~= space.voter then return 'it does not vote as this member of this set' end
   is_restricted = not may_lock_all(space)
   space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
   trouble = replication and not space.failovers and replication
   local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
-  is_plain = is_calm and not is_restricted
+  trouble = voter == space.voter and admit_old_batch() or trouble
+  is_plain = is_calm and not is_restricted and not trouble
   space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end
 
@@ -1642,7 +1903,7 @@ local ACQUIRE, WAIT, RELEASE, EXTEND = byte('AWXY', 1, 4)
 function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
-  if not of or of.voter ~= voter then return nil end
+  if not of or of.marked ~= voter then return nil end
   callers[caller] = of
   return of
 end
@@ -1652,7 +1913,7 @@ function begin_for(caller)
   local of = callers[caller] or space_of(caller)
   if not of then return begin_votes(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
-  if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.voter) end
+  if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.marked) end
   space, now_us, of.voted_us, quarantine_ms, trouble, is_plain, is_restricted = of, time_us, time_us, 0, false, true, false
 end
 
@@ -1688,12 +1949,14 @@ function extend_fast(arguments, at, ttl, letters, index)
   local locks, revocations, span_us = space.locks, space.revocations, space.spans[ttl]
   if not (span_us and is_plain) then return 0 end
   local is_spread, has_revocations, later_us, count = locks.is_spread, revocations.len > 0, now_us + span_us, 0
+  local graces = space.graces.len > 0 and space.graces
   local texts, ends = locks.texts[1], locks.ends[1]
   repeat
     local lock, holder = arguments[at], arguments[at + 1]
     if is_spread then texts, ends = shard_of(locks, lock) end
     local end_us = ends[lock]
-    if texts[lock] ~= holder or end_us < now_us or has_revocations and note_on(revocations, sub(holder, 1, 32)) then break end
+    if texts[lock] ~= holder or end_us < now_us or has_revocations and note_on(revocations, sub(holder, 1, 32))
+      or graces and note_on(graces, lock) then break end
     if later_us > end_us then ends[lock] = later_us end
     at, count = at + 3, count + 1
   until byte(letters, index + count) ~= EXTEND
@@ -1702,7 +1965,7 @@ function extend_fast(arguments, at, ttl, letters, index)
 end
 
 function release_fast(of, arguments, at, letters, index)
-  if now_us < of.keys_until_us then return 0 end
+  if now_us < of.keys_until_us or now_us <= of.copying_until_us then return 0 end
   local locks, has_others, count, key_bytes = of.locks, of.queued_len + of.graces.len > 0, 0, 0
   local is_spread, texts, ends = locks.is_spread, locks.texts[1], locks.ends[1]
   repeat
@@ -1916,38 +2179,71 @@ function functions.lh_carry(arguments)
 end
 end
 
-local propose, votes_left_ms, confirm, roster_text
+local propose, vacate, locate, votes_left_ms, confirm, roster_text
 do -- roster.lua
--- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
--- process has a roster: an epoch, and an entry PROCESS:SINCE for each member. SINCE is the epoch in which the process entered.
--- Clients count two votes together only if both processes have both entries.
+-- luacheck: globals propose confirm locate vacate votes_left_ms roster_text space
+-- luacheck: read globals match format concat min max now_us QUARANTINE_MS_MIN QUARANTINE_MS_MAX
+-- luacheck: read globals write_record outlasting_ms quarantine_left_ms wait_for_memory wait_with_others
+-- luacheck: read globals NO_ENTRY member_ids add_address process_of place_of_member bar is_barred begin_copying new_roster set_entry
+-- luacheck: read globals bit ALL_HEARD tell_old_clients
 --
--- A process enters in two steps. Every member accepts a roster that names it, and so gives up its predecessor for good. Then a client
--- confirms that, and the process waits until all leases granted with its predecessor have ended. Rosters are never in the data, so it
--- does not matter how far a replica was behind.
+-- Brings a new process into the rosters (entries.lua), in two steps. The members accept a roster that names it, and so give up its
+-- predecessor. Then a client confirms that, and the process waits until all leases granted with its predecessor have ended, unless it
+-- catches up first. No entry in the data counts, so it does not matter how old that is.
 --
--- Each of those leases also has the vote of another member. So the process waits only until the others' votes have ended, if all of
--- them can tell when that is.
+-- A set for failovers needs every member for this. An ordinary set needs a majority, and each member keeps its entry for a silent one.
+
+local REPLACED = 'another server had its place, and may have granted leases'
 
 local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
 end
 
+-- While this process keeps voting, an entry that it has given up must not return: its owner would not wait.
+local function may_take(at, id, entry, epoch, is_entering)
+  if entry == NO_ENTRY or space.roster and entry == space.roster.entries[at] then return true end
+  return (is_entering or is_new(entry, epoch)) and not is_barred(id, process_of(entry))
+end
+
 function propose(epoch, ...)
-  local entries, roster, own = {...}, space.roster, nil
-  if not match(epoch or '', '^[1-9]%d*$') then error({err = 'ERR expected EPOCH ENTRY ...'}) end
-  for _, entry in ipairs(entries) do
-    if (match(entry, '^(%x+):%d+$') or error({err = 'ERR expected EPOCH ENTRY ...'})) == space.process then own = entry end
-  end
-  if not (space.failovers and space.voter and own) or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
+  local entries, ids, roster = {...}, member_ids(), space.roster
+  local is_valid = match(epoch or '', '^[1-9]%d*$')
+  for _, entry in ipairs(entries) do is_valid = is_valid and #(match(entry, '^(%x+):%d+$') or '') == 16 end
+  if not is_valid then error({err = 'ERR expected EPOCH ENTRY ...'}) end
+  local own = space.voter and #entries == #ids and entries[place_of_member(space.id)]
+  if not own or process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
   local is_entering = is_new(own, epoch)
   for at, entry in ipairs(entries) do
-    -- This process keeps voting, so an entry that it has given up must not return: its owner would not wait.
-    if not (is_entering or is_new(entry, epoch) or roster and roster.entries[at] == entry) then return end
+    if not may_take(at, ids[at], entry, epoch, is_entering) then return end
   end
-  space.roster = {epoch = epoch, entries = entries, is_confirmed = not is_entering and roster.is_confirmed, proposed_us = now_us}
+  roster = roster or new_roster()
+  space.roster, roster.epoch, roster.proposed_us = roster, epoch, now_us
+  if is_entering then roster.is_confirmed, roster.heard = false, 0 end
+  for at, entry in ipairs(entries) do
+    if entry ~= roster.entries[at] and entry ~= NO_ENTRY then
+      local peer = space.peers[ids[at]]
+      -- What a new process has is no evidence: it may come from an old record.
+      for _, earlier in ipairs(not (is_entering and space.is_successor) and {process_of(roster.entries[at]), peer and peer.process} or {}) do
+        if earlier ~= process_of(entry) then bar(earlier) end
+      end
+      set_entry(at, entry)
+      if not space.failovers and ids[at] ~= space.id then tell_old_clients(at, ids[at], process_of(entry)) end
+    end
+  end
   space.view = space.view + 1
   write_record()
+end
+
+-- Gives up a member's process, whose place an operator has given to another server.
+function vacate(id)
+  if space.roster then set_entry(place_of_member(id), NO_ENTRY) end
+  space.view = space.view + 1
+end
+
+-- Notes a further address of a member, if this is its process.
+function locate(id, process, address)
+  local peer = space.roster and space.peers[id]
+  if peer and process_of(space.roster.entries[place_of_member(id)] or '') == process then add_address(peer, address) end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
@@ -1960,22 +2256,207 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
-function confirm(process, epoch, wait)
+-- `rest` is the longest quarantine of those members. It matters only for what came before this process.
+-- `heard` has a bit for each of them. One that was silent may name a longer time later, with a further confirmation.
+function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
-  if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
-  roster.is_confirmed = true
-  -- The first roster of the processes that accepted the set has no predecessors.
-  if space.is_founder and epoch == '1' then return end
+  if space.process ~= process or not roster or roster.epoch ~= epoch then return end
+  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or ALL_HEARD)
+  if roster.is_confirmed and heard == roster.heard then return end
+  roster.is_confirmed, roster.heard = true, heard
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
-  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
+  if space.failovers then
+    -- The first roster of the processes that accepted the set has no predecessors.
+    if space.is_founder and epoch == '1' then return end
+    wait_for_memory(max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
+  elseif wait_ms > 0 then
+    wait_for_memory(wait_ms, quarantine_left_ms() > 0 and space.quarantine_reason or REPLACED)
+  end
+  if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
+  space.is_successor = false
+  if space.lack or space.failovers or wait_ms > 0 then begin_copying() end
 end
 
--- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
+-- Returns EPOCH CONFIRMED MS ENTRY,... MS,... HEARD or an empty text if there is no roster. The first MS is its age. The others tell for
+-- each member how long a lease may last that this process has granted with one of that member's earlier processes.
 function roster_text()
-  local roster = space.roster
+  local roster, left = space.roster, {}
   if not roster then return '' end
+  for at, until_us in ipairs(roster.outlasted_us) do left[at] = math.ceil(max(until_us - now_us, 0) / 1000) end
   local age_ms = max(now_us - roster.proposed_us, 0) / 1000
-  return format('%s %d %.0f %s', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','))
+  return format('%s %d %.0f %s %s %d', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','), concat(left, ','),
+    roster.heard)
+end
+end
+
+local read_page
+do -- pages.lua
+-- luacheck: globals read_page space
+-- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of shut_out_old_clients lost_jobs_us token_of may_lock_all
+--
+-- Lists all that this member answers for, so that a new process can copy it: see catch_up.lua. A page has three fields for each note:
+--   lNAME  OWNER:TOKEN  MS    a lock, or a grace lock, whose token is 0
+--   vOWNER REASON       MS    a revocation
+--   jNAME  TEXT         MS    a job's last start
+--   rNAME  TEXT         MS    its last run
+--
+-- It leaves out the locks that were granted after the roster's last change. Those count with no predecessor, and most end so soon that
+-- their releases would not reach the new process.
+
+local PAGE_LEN = 400 -- a page ends with the shard in which it has read this many notes
+local KIND_STEP = 1000 -- a cursor is a shard, plus this for each earlier kind of notes
+
+local page
+
+local function add(name, text, left_ms)
+  local len = #page
+  page[len + 1], page[len + 2], page[len + 3] = name, text, left_ms
+end
+
+local KINDS = {
+  {'locks', function(lock, held, left_ms)
+    if token_of(held) <= space.tokens.sealed then add('l' .. sub(lock, #space.lock + 1), held, left_ms) end
+  end},
+  {'graces', function(lock, owner, left_ms) add('l' .. sub(lock, #space.lock + 1), owner .. ':0', left_ms) end},
+  {'revocations', function(owner, reason, left_ms) add('v' .. owner, reason, left_ms) end},
+  {'jobs', function(key, text, left_ms)
+    local name = sub(key, #space.last_start + 1)
+    add('j' .. name, text, left_ms)
+    local run = read_text(space.last_run .. name)
+    if run then add('r' .. name, run, max(call('PTTL', space.last_run .. name), 0)) end
+  end},
+}
+
+-- Returns {'page', next cursor, sealed token, ms since its memory has every record of a job, notes...}, or nil if this process serves no page.
+function read_page(cursor)
+  local roster = space.roster
+  if not (roster and roster.is_confirmed and may_lock_all(space)) or now_us < space.unmarked_until_us then return nil end
+  shut_out_old_clients()
+  page = {'page', 0, space.tokens.sealed, floor((now_us - max(lost_jobs_us(), space.uncopied_job_us)) / 1000)}
+  local kind, shard, read = floor(cursor / KIND_STEP) + 1, cursor % KIND_STEP, 0
+  while KINDS[kind] do
+    local notes = space[KINDS[kind][1]]
+    local keys
+    keys, shard = page_of(notes, shard, PAGE_LEN - read)
+    for _, key in ipairs(keys) do
+      local text, end_us = note_on(notes, key)
+      KINDS[kind][2](key, text, left_ms_of(end_us))
+    end
+    read, kind = read + #keys, shard == 0 and kind + 1 or kind
+    if shard > 0 or read >= PAGE_LEN then break end
+  end
+  local done = page
+  done[2], page = (kind - 1) * KIND_STEP + shard, nil
+  return done
+end
+end
+
+local take_turn, write_page, lack_text
+do -- catch_up.lua
+-- luacheck: globals take_turn write_page lack_text space has_voted
+-- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
+-- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job ALL_HEARD LAST_CURSOR LATE_US process_of bar shut_out_old_clients
+--
+-- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
+-- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
+--   cursors         the next page of each member
+--   turn_us         when another client may carry pages
+--   wait_until_us   the end of the others' quarantines, which cover what they have forgotten themselves
+--   doubt_us        since when all of them have had every record of a job
+--
+-- A copy is an ordinary lock. If another owner has the lock, the copy takes the place of the grace lock: see locks.lua.
+
+local TURN_US = 200000  -- how long a client may carry pages alone, without progress
+local LOCK, REVOCATION, START = byte('lvj', 1, 3)
+
+local has_turn = false -- whether the current call has got the turn
+
+local function may_copy()
+  return space.lack and space.roster and space.roster.is_confirmed and may_lock_all(space)
+end
+
+local function give_turn()
+  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + LATE_US
+end
+
+function take_turn()
+  if may_copy() and now_us >= space.lack.turn_us then give_turn() end
+end
+
+-- Returns whether there was room.
+local function copy_lock(lock, holder, end_us)
+  local owner = sub(holder, 1, 32)
+  if note_on(space.released, owner) then return true end
+  local held, held_us = note_on(space.locks, lock)
+  if held and is_owned(held, owner) then
+    if end_us > held_us then set_note(space.locks, lock, held, end_us) end
+    return true
+  end
+  if why_full() then return false end
+  local graced, grace_us = note_on(space.graces, lock)
+  if held or graced == owner then
+    set_note(space.graces, lock, (graced or owner) == owner and owner or SEVERAL, max(end_us, grace_us or 0))
+  else
+    set_note(space.locks, lock, holder, end_us)
+  end
+  space.has_copies = true
+  return true
+end
+
+-- Of two records, the one that lasts longer is the newer. Returns whether there was room.
+local function copy_note(name, text, left_ms)
+  local kind, rest = byte(name), sub(name, 2)
+  has_voted[space.name] = true -- its set has
+  -- The added millisecond makes up for the rounding of both clocks.
+  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + (min(left_ms, space.ttl_ms) + 1) * 1000) end
+  if kind == REVOCATION then
+    set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
+  elseif kind == START then
+    local _, own_ms = read_job(space.last_start .. rest)
+    if left_ms > (own_ms or 0) then write_job(space.last_start .. rest, text, left_ms) end
+  elseif left_ms > max(call('PTTL', space.last_run .. rest), 0) then
+    call('SET', space.last_run .. rest, text, 'PX', format('%.0f', left_ms))
+  end
+  return true
+end
+
+-- The process's own wait and its own doubt suffice without any copy, so catching up never prolongs them.
+local function finish(lack)
+  space.quarantine_until_us = max(space.firm_until_us, min(space.quarantine_until_us, lack.wait_until_us))
+  space.doubt_us = min(space.doubt_us, lack.doubt_us)
+  space.roster.heard, space.lack, space.copying_until_us, space.view = ALL_HEARD, nil, 0, space.view + 1
+  write_record()
+end
+
+-- Takes `write SOURCE ENTRIES CURSOR ASKED_US WAIT_MS BARRED NEXT SEALED DOUBT_MS NOTES...`, from the second argument on. SOURCE is the
+-- process that has served the page at CURSOR, and ENTRIES its roster. This server's clock showed ASKED_US before the page was read.
+function write_page(arguments)
+  local source, entries, cursor, asked_us, wait_ms, barred, next_cursor, sealed, doubt_ms = unpack(arguments, 3, 11)
+  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > LATE_US then return end
+  local lack, from = space.lack, nil
+  for at, entry in ipairs(space.roster.entries) do
+    if process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
+  end
+  if not from or tonumber(cursor) == LAST_CURSOR then return end
+  shut_out_old_clients()
+  raise_floor(tonumber(sealed))
+  for at = 12, #arguments - 2, 3 do
+    if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
+  end
+  for process in gmatch(barred, '%x+') do bar(process) end
+  -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.
+  if tonumber(wait_ms) > 0 then lack.wait_until_us = max(lack.wait_until_us, now_us + wait_ms * 1000) end
+  lack.cursors[from], lack.doubt_us = tonumber(next_cursor), max(lack.doubt_us, now_us - doubt_ms * 1000)
+  give_turn()
+  if min(unpack(lack.cursors)) == LAST_CURSOR then finish(lack) end
+end
+
+-- Returns MS CURSOR,... or an empty text if this process lacks nothing. MS is 0 if the caller has the turn, and else when to ask for it.
+function lack_text()
+  local lack, is_callers = space.lack, has_turn
+  has_turn = false
+  if not lack then return '' end
+  return format('%d %s', is_callers and 0 or max(math.ceil((lack.turn_us - now_us) / 1000), 1), concat(lack.cursors, ','))
 end
 end
 
@@ -1985,19 +2466,26 @@ do -- join.lua
 --                                              `used` it has known a set here, so a blank server cannot be declared new
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
---   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
---                                              quarantine of the members that have this record, if they are a majority
+--   return NOW SET ID TTL MEMBERS FROM [MS [REPLACED]]
+--                                              become this member again after a loss of data; starts a quarantine. MS is the longest
+--                                              quarantine of the members that have this record, or - if they are no majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
 --                                              longest quarantine that any member reports; otherwise, the longest TTL of the set and
 --                                              of those in FROM
 --   abandon SET                                leave a first set that has not started, because another member lost its data
 --   distrust SET                               go into quarantine, because the clock is off
---   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
---   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
+--   introduce SET ID PROCESS ADDRESS ...       these two are for the clients of 0.2.0: see old_clients.lua
+--   hold PROCESS MS
+--   locate ID PROCESS ADDRESS                  note a further address of another member
+--   replace SET ID GENERATION ADDRESS          give a member's place to a server at this address. That member itself leaves the set
 --   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
 --                                              or from an earlier set; starts a quarantine
---   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
---   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
+--   propose EPOCH ENTRY ...                    accept a roster: see roster.lua
+--   confirm PROCESS EPOCH [MS [MS HEARD]]      vote after a quarantine, because the other members have accepted this process
+--   turn                                       ask for the turn to carry pages to this process: see catch_up.lua
+--   read CURSOR                                add a page to the reply: see pages.lua
+--   write ...                                  copy another member's page
+--   loaded PROCESS                             an operator has brought the keys of all jobs into this process's memory
 --   new                                        an operator declares that this server has never voted, so that it need not wait
 --   withdraw                                   take that declaration back, unless this server has started in a set since
 --   forget                                     leave the set; starts a quarantine
@@ -2007,7 +2495,8 @@ do -- join.lua
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
--- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock}.
+-- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock,
+-- replaced, barred processes, what it lacks}, followed by the fields of any page.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
@@ -2015,6 +2504,10 @@ local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
+end
+
+local function check_address(address)
+  if not match(address or '', '^[%w.:/%%_%[%]-]+$') then error({err = 'ERR expected an address'}) end
 end
 
 -- Call this before a server gives up its record. Its set's TTL limits only the votes in that set. A move that has not ended, and an
@@ -2039,16 +2532,17 @@ local function doubt_address()
   if not space.is_declared then take_precaution(QUARANTINE_MS_MAX, 'it has no record of earlier votes') end
 end
 
-local function read_set(started, set, id, ttl, members, from)
+local function read_set(started, set, id, ttl, members, from, replaced)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
-    and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$')
+    and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$') and match(replaced or '-', '^[%x:,-]+$')
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
-  space.peers, space.roster, space.is_founder, space.inherited_until_us = {}, nil, started == '0', 0
+  space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  if is_for_failovers(members) then space.process = random_id() end
+  space.process, space.barred, space.is_successor, space.lack = draw_process(), '', started == '1', nil
+  start_roster()
 end
 
 local function leave_set(reason)
@@ -2058,7 +2552,7 @@ local function leave_set(reason)
     space.is_declared = false
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
-  space.peers, space.roster, space.inherited_until_us = {}, nil, 0
+  space.peers, space.replaced, space.roster, space.lack, space.inherited_until_us = {}, '-', nil, nil, 0
   write_record()
 end
 
@@ -2097,18 +2591,19 @@ local requests = {
     write_record()
   end,
 
-  ['return'] = function(now, set, id, ttl, members, from, wait)
+  ['return'] = function(now, set, id, ttl, members, from, wait, replaced)
     if space.id ~= now or space.set ~= '-' then return end
-    read_set('1', set, id, ttl, members, from)
+    read_set('1', set, id, ttl, members, from, replaced)
+    begin_copying()
     -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
     local wait_ms = tonumber(wait or '')
-    if wait_ms and space.is_unknown then space.quarantine_until_us = 0 end
+    if wait_ms and space.is_unknown then end_quarantine() end
     if not is_for_failovers(members) then
       -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
-      start_quarantine(space, space.ttl_ms, 'it lost its data')
+      wait_for_memory(quarantine_for_ms(space.ttl_ms), 'it lost its data')
       -- Without their time, the long wait begins here, for the reason of doubt_address.
       wait_ms = wait_ms or space.is_declared and 0 or QUARANTINE_MS_MAX
-      hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
+      wait_for_memory(min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
     write_record()
@@ -2124,6 +2619,7 @@ local requests = {
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
+    start_roster()
     write_record()
   end,
 
@@ -2141,18 +2637,34 @@ local requests = {
     local processes = {...}
     for at = 1, #processes, 3 do
       local id, process, address = processes[at], processes[at + 1], processes[at + 2]
-      if not (is_id(id) and is_id(process) and match(address or '', '^[%w.:/%%_%[%]-]+$')) then
-        error({err = 'ERR expected SET ID PROCESS ADDRESS ...'})
-      end
-      -- Ignore ids that are not members: they would fill up the record.
-      if id ~= space.id and find(space.members, id .. '@', 1, true) then introduce(id, process, address) end
+      if not (is_id(id) and is_id(process)) then error({err = 'ERR expected SET ID PROCESS ADDRESS ...'}) end
+      check_address(address)
+      introduce(id, process, address)
     end
     write_record()
   end,
 
   hold = function(process, quarantine)
     if space.process ~= process or space.set == '-' then return end
-    hold_votes(space, min(tonumber(quarantine), QUARANTINE_MS_MAX), 'another server had its place, and may still vote')
+    hold_for_old_client(min(tonumber(quarantine), QUARANTINE_MS_MAX))
+    write_record()
+  end,
+
+  locate = function(id, process, address)
+    check_address(address)
+    locate(id, process, address)
+    write_record()
+  end,
+
+  replace = function(set, id, generation, address)
+    check_address(address)
+    if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
+    local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
+    local steps = tonumber(generation) - generation_of(id)
+    if not earlier or steps < 0 or steps == 0 and earlier == address then return end
+    if id == space.id then return leave_set('an operator has given its place to another server') end
+    readdress(id, tonumber(generation), address)
+    vacate(id)
     write_record()
   end,
 
@@ -2162,13 +2674,22 @@ local requests = {
 
   propose = propose,
   confirm = confirm,
+  turn = take_turn,
+  read = function(cursor) return read_page(tonumber(match(cursor or '', '^%d+$') or error({err = 'ERR expected CURSOR'}))) end,
+  write = write_page,
+
+  -- Library 16 had the records of jobs only in keys. A record that has found no room still is.
+  loaded = function(process)
+    if space.process == process and space.uncopied_until_us <= now_us then space.uncopied_job_us = 0 end
+  end,
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
     if space.is_promoted or space.is_recalled then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
-    space.quarantine_until_us, space.is_unknown = 0, false
+    end_quarantine()
+    space.is_unknown = false
     if space.voter then
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again
       write_record()
@@ -2186,11 +2707,11 @@ local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(old_peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > space.quarantine_until_us and 'keys were evicted or deleted' or space.quarantine_reason,
-    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0}
+    other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
+    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred, lack_text()}
 end
 
 local function join(arguments)
@@ -2199,8 +2720,12 @@ local function join(arguments)
   settle(arguments[1])
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   if request ~= requests.look then check_write(space.member) end
-  request(unpack(arguments, 3))
-  return describe(exact_us)
+  -- A page has too many fields for `unpack`.
+  local page
+  if request == write_page then write_page(arguments) else page = request(unpack(arguments, 3)) end
+  local reply = describe(exact_us)
+  for _, field in ipairs(page or {}) do reply[#reply + 1] = field end
+  return reply
 end
 
 -- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.
@@ -2335,7 +2860,8 @@ end
 do -- upgrade.lua
 -- luacheck: globals functions space spaces has_voted
 -- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
--- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes member_ids new_roster start_roster outlast
+-- luacheck: read globals ALL_HEARD
 --
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
@@ -2348,7 +2874,8 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
-  'tokens', 'keys_until_us', 'expected'}
+  'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'is_successor', 'lack', 'has_copies',
+  'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
 function functions.lh_depart(arguments)
@@ -2409,6 +2936,15 @@ local function take_old_space(state, has_copies)
   else
     space.keys_until_us, space.uncopied_job_us = now_us + max(outlasting_ms(space.ttl_ms), QUARANTINE_MS_MIN) * 1000, now_us
   end
+  -- It has served only clients of 0.2.0, and their peers become its roster.
+  space.firm_until_us, space.unmarked_until_us = space.quarantine_until_us, max(space.keys_until_us, now_us + outlasting_ms(space.ttl_ms) * 1000)
+  if space.roster then space.roster.outlasted_us, space.roster.heard = new_roster().outlasted_us, ALL_HEARD end
+  if space.failovers or not space.voter then return end
+  for _, peer in pairs(space.peers) do
+    if peer.next and now_us >= peer.next_us then peer.process, peer.next = peer.next, nil end
+  end
+  start_roster()
+  for at, id in ipairs(member_ids()) do outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
 end
 
 function functions.lh_arrive(arguments)

@@ -78,7 +78,7 @@ pub use fence::{ClientId, FencingToken, OwnerId};
 pub use lease::{HeldLease, LeaseEvent, LeaseParams, LossReason, Renewal};
 pub use limiter::Limiter;
 pub use membership::join::{
-    Introduction, JoinReply, JoinRequest, Member, MemberId, Peer, ProcessId, Quarantine, SetId, SetRecord,
+    JoinReply, JoinRequest, Member, MemberId, Peer, ProcessId, Quarantine, SetId, SetRecord,
 };
 pub use name::{LeaseName, NameError};
 pub use quorum::{EndpointId, EndpointSet, Quorum, QuorumError};

@@ -65,7 +65,10 @@ impl Servers {
         let replies = Vec::from_iter(checkups.iter().map(|checkup| checkup.reply.as_ref().ok()));
         let members = self.members_of(self.membership_after(replies.iter().copied()).set()?.set, &replies);
         let jobs = scans.iter().flatten().flat_map(|names| &names.jobs).cloned().collect();
-        let (label, error) = members.carry(&jobs, &members.servers).await.err()?;
+        let Err((label, error)) = members.carry(&jobs, &members.servers).await else {
+            self.tell_loaded(&members.servers, checkups, scans).await;
+            return None;
+        };
         let checkup = checkups.iter().find(|checkup| checkup.endpoint.label() == label)?;
         let finding =
             format!("the records of scheduled jobs were not carried over: {}", error.trouble().problem);
@@ -76,6 +79,17 @@ impl Servers {
             }
             _ => Finding::fault(checkup, finding, "run this command again before you restart another server"),
         })
+    }
+
+    /// Tells the members that have been asked about each of their jobs that they may vouch for all to a new process. One that
+    /// misses this only passes a doubt on.
+    async fn tell_loaded(&self, members: &Self, checkups: &[Checkup], scans: &[Result<Names, CallError>]) {
+        let tell = checkups.iter().zip(scans).filter_map(|(checkup, scan)| {
+            let endpoint = members.endpoints.iter().find(|member| Arc::ptr_eq(member, &checkup.endpoint))?;
+            let process = checkup.reply.as_ref().ok().filter(|_| scan.is_ok())?.process;
+            Some(async move { self.ask(endpoint, &JoinRequest::Loaded { process }).await })
+        });
+        join_all(tell).await;
     }
 
     /// Notes what the members have forgotten so far. Call this before a move. A directory has no jobs of its own.

@@ -181,12 +181,9 @@ pub(super) fn member_count(replies: &[Result<JoinReply, CallError>]) -> usize {
     records.map(|record| record.members.len()).max().unwrap_or(replies.len())
 }
 
-/// Whether the endpoint may lack locks that its member has granted. In a set for failovers, the quarantine of a new process begins only
-/// when it is confirmed.
+/// Whether the endpoint may lack locks that its member has granted. A new process's quarantine may begin only when it is confirmed.
 fn may_have_forgotten(reply: &JoinReply) -> bool {
-    let needs_roster = reply.record.as_ref().is_some_and(|record| record.failovers);
-    reply.quarantine.is_some()
-        || needs_roster && !reply.roster.as_ref().is_some_and(|roster| roster.is_confirmed)
+    reply.quarantine.is_some() || reply.is_unconfirmed()
 }
 
 /// Each endpoint's record of the lease at index `at`. `None` if the endpoint does not answer, or may have

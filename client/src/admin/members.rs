@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use leasehold_proto::membership::Membership;
 use leasehold_proto::membership::join::JoinReply;
+use leasehold_proto::membership::{Membership, MembershipError};
 
 use super::servers::{Seen, Servers, Sets, addresses};
 use super::{AdminError, DECLARED};
@@ -86,9 +86,8 @@ impl EndpointReport {
         let quarantine = quarantine
             .map(|found| format!("in quarantine for {} s: {}", found.left_ms.div_ceil(1_000), found.reason));
         let failovers = reply.record.as_ref().is_some_and(|record| record.failovers);
-        let is_unconfirmed = failovers && reply.roster.as_ref().is_none_or(|roster| !roster.is_confirmed);
         let unconfirmed =
-            is_unconfirmed.then(|| "the other members do not count this process yet".to_owned());
+            reply.is_unconfirmed().then(|| "the other members do not count this process yet".to_owned());
         let obstacle = reply.obstacle(failovers).map(|trouble| membership.with_all_remedies(trouble));
         let reason =
             obstacle.map(|trouble| trouble.worded(membership.reader())).or(unconfirmed).or(quarantine);
@@ -138,10 +137,14 @@ impl Seen {
                 set: servers.number,
                 ..EndpointReport::new(endpoint, reply, membership)
             };
+            let given_up =
+                || membership.roster_error(id).filter(|error| matches!(error, MembershipError::Copy { .. }));
             if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());
-            } else if let Some(error) = report.votes.then(|| membership.clock_error(id)).flatten() {
+            } else if let Some(error) =
+                report.votes.then(|| membership.clock_error(id).or_else(given_up)).flatten()
+            {
                 report.votes = false;
                 report.reason = Some(error.to_string());
             }

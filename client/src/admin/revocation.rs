@@ -137,7 +137,7 @@ impl Servers {
     /// Turns a reply into an error if the holder may reach another server in its place, such as the old primary after a failover.
     fn undisputed(&self, replies: Vec<Result<JoinReply, CallError>>) -> Vec<Result<JoinReply, CallError>> {
         let membership = self.membership_after(replies.iter().map(|reply| reply.as_ref().ok()));
-        let undisputed = membership.undisputed(self.clock.now());
+        let undisputed = membership.undisputed();
         let check = |(id, reply): (_, Result<_, _>)| match reply {
             Ok(_) if !undisputed.contains(id) => Err(CallError::Refused(DISPUTED.into())),
             reply => reply,

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::StreamExt as _;
 use futures::future::join_all;
+use futures::stream::FuturesUnordered;
 use leasehold_proto::advice::Reader;
+use leasehold_proto::membership::carrier::Carrier;
 use leasehold_proto::membership::directory::SetList;
 use leasehold_proto::membership::join::{JoinReply, JoinRequest, SetRecord};
 use leasehold_proto::membership::{Membership, NextStep};
@@ -137,10 +140,34 @@ impl Servers {
     }
 
     /// Restores members of an existing set, as clients do: returns the membership of a server that lost its
-    /// data, and introduces a restarted server to the other members. Never creates a set, and does not choose
+    /// data, brings a new process into the rosters, and lets it catch up. Never creates a set, and does not choose
     /// between two servers with the same data.
     pub(super) async fn restore_members(&self) {
         let mut membership = self.membership();
+        self.admit(&mut membership).await;
+        self.carry_pages(&membership).await;
+    }
+
+    /// Returns when no process can catch up any further, whether this command or a client has carried the pages.
+    async fn carry_pages(&self, membership: &Membership) {
+        let (mut carrier, mut calls) = (Carrier::default(), FuturesUnordered::new());
+        carrier.follow(membership);
+        loop {
+            calls.extend(std::iter::from_fn(|| carrier.poll_errand(self.clock.now())).map(|errand| async {
+                let reply = self.ask(&self.endpoints[errand.endpoint.index()], &errand.request).await;
+                (errand, reply.ok())
+            }));
+            match (calls.next().await, carrier.poll_timeout()) {
+                (Some((errand, reply)), _) => {
+                    carrier.handle_reply(self.clock.now(), errand, reply, membership)
+                }
+                (None, Some(at)) if !carrier.is_stalled() => self.clock.sleep_until(at).await,
+                (None, _) => return,
+            }
+        }
+    }
+
+    async fn admit(&self, membership: &mut Membership) {
         let ids: Vec<EndpointId> = membership.quorum().ids().collect();
         let look_at_all = || ids.iter().map(|&id| (id, JoinRequest::Look)).collect();
         let mut calls: Vec<(EndpointId, JoinRequest)> = look_at_all();
@@ -151,16 +178,17 @@ impl Servers {
                 (sent, received, id, request, reply)
             });
             for (sent, received, id, request, reply) in join_all(answers).await {
-                if let Ok(reply) = reply {
-                    membership.handle_wall_clock(received, clock::wall_us());
-                    membership.handle_join(sent, received, id, request, reply);
+                membership.handle_wall_clock(received, clock::wall_us());
+                match reply {
+                    Ok(reply) => membership.handle_join(sent, received, id, request, reply),
+                    Err(_) => membership.handle_down(received, id),
                 }
             }
             let next = |&id: &EndpointId| match membership.next_step(self.clock.now(), id) {
-                NextStep::Join(request) if restores(&membership, &ids, &request) => Some((id, request)),
+                NextStep::Join(request) if restores(membership, &ids, &request) => Some((id, request)),
                 _ => None,
             };
-            calls = ids.iter().filter(|id| membership.reply(**id).is_some()).filter_map(next).collect();
+            calls = ids.iter().filter(|id| membership.answers(**id)).filter_map(next).collect();
             if calls.is_empty() {
                 // What the others said before a server lost its data does not count, so ask them once more.
                 let is_blank =
@@ -211,12 +239,15 @@ fn restores(membership: &Membership, ids: &[EndpointId], request: &JoinRequest) 
         JoinRequest::Return { .. }
         | JoinRequest::Leave { .. }
         | JoinRequest::Look
-        | JoinRequest::Propose(_)
-        | JoinRequest::Confirm { .. } => true,
-        // A server that answers at another address than its member may be a copy.
-        JoinRequest::Introduce { processes, .. } => ids.iter().all(|&id| {
-            let is_introduced = |reply: &JoinReply| processes.iter().any(|process| process.id == reply.id);
-            !membership.reply(id).is_some_and(is_introduced) || membership.is_at_home(id)
+        | JoinRequest::Locate { .. }
+        | JoinRequest::Replace { .. }
+        | JoinRequest::Confirm(_) => true,
+        // In an ordinary set, a server that answers at another address than its member may be a copy.
+        JoinRequest::Propose(roster) => ids.iter().all(|&id| {
+            let enters = |reply: &JoinReply| roster.is_entered_by(reply.process);
+            !membership.reply(id).is_some_and(enters)
+                || membership.is_at_home(id)
+                || membership.is_for_failovers()
         }),
         _ => false,
     }

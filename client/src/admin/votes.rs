@@ -12,10 +12,6 @@ use super::servers::Servers;
 use crate::config::ClientBuilder;
 use crate::system::clock;
 
-/// A restart looks the same until the other members have given up the old process.
-const OLD_MAY_RUN: &str = "the others still count another process in its place. If it has taken another server's address, the old \
-     server may still run: switch that off. Then ";
-
 /// Checks whether each endpoint votes, by the same rules as a client.
 pub(super) async fn check_votes(
     checkups: &[Checkup],
@@ -48,7 +44,6 @@ pub(super) async fn check_votes(
             findings.push(Finding::of(checkup, trouble));
             continue;
         }
-        let (rival, found_before) = (membership.rival_error(checkup.received, id), findings.len());
         match membership.next_step(checkup.received, id) {
             // Report only this: the remedy also ends the quarantine.
             NextStep::Join(JoinRequest::Accept { .. })
@@ -72,11 +67,10 @@ pub(super) async fn check_votes(
                 continue;
             }
             // `check_twins` reports this, because it can tell a copy from one server with two addresses.
-            NextStep::Blocked(_, MembershipError::DuplicateServer { has_left: false, .. }) => {}
+            NextStep::Blocked(_, MembershipError::DuplicateServer { .. }) => {}
             // A client gives a new roster a moment. This command has already tried to bring it about.
             NextStep::Blocked(_, MembershipError::Unknown) => {
-                let error = membership.roster_error(id).or_else(|| rival.clone());
-                let error = error.unwrap_or(MembershipError::Unknown);
+                let error = membership.roster_error(id).unwrap_or(MembershipError::Unknown);
                 findings.push(Finding::of(checkup, &membership.remedy(&error)));
             }
             // Only this remedy helps, however long the endpoint's quarantine lasts.
@@ -91,10 +85,6 @@ pub(super) async fn check_votes(
                 continue;
             }
             NextStep::Blocked(_, error) => findings.push(Finding::of(checkup, &membership.remedy(&error))),
-            // A client would put it into quarantine.
-            NextStep::Join(JoinRequest::Hold { .. }) => {
-                findings.extend(rival.iter().map(|error| Finding::of(checkup, &error.trouble())));
-            }
             NextStep::Join(_) if reply.voter.is_none() => {
                 findings.push(Finding::fault(
                     checkup,
@@ -111,16 +101,10 @@ pub(super) async fn check_votes(
         }
         if let Some(quarantine) = &reply.quarantine {
             let left_s = quarantine.left_ms.div_ceil(1_000);
-            let is_untold = rival.is_some() && findings.len() == found_before;
             findings.push(Finding::fault(
                 checkup,
                 format!("it does not vote for {left_s} s: {}", quarantine.reason),
-                remedy![
-                    if is_untold { OLD_MAY_RUN } else { "" },
-                    "wait: ",
-                    Check::Wait,
-                    " returns when all endpoints vote"
-                ],
+                remedy!["wait: ", Check::Wait, " returns when all endpoints vote"],
             ));
         }
     }

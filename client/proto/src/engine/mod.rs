@@ -325,7 +325,8 @@ impl Engine {
     /// Handles a change of the connection to an endpoint.
     pub fn handle_connection(&mut self, now: Moment, endpoint: EndpointId, connection: Connection) {
         self.advance(now);
-        if self.cx.links.handle_connection(now, &self.cx.timing, endpoint, connection) {
+        let is_down = matches!(connection, Connection::Down(_));
+        if self.cx.links.handle_connection(now, &self.cx.timing, endpoint, connection) || is_down {
             self.follow_membership();
         }
         self.cx.links.publish_state(endpoint, &mut self.cx.events);

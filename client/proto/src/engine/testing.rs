@@ -5,12 +5,13 @@ use std::sync::Arc;
 use super::context::Context;
 use super::links::{Delivery, ReplyTo, Requesters, Subject};
 use super::messages::{Ask, EngineParams, LeaseTerms, Smoothing};
+use crate::membership::roster::{AcceptedRoster, Entry, Roster};
 use crate::round_times::Ttl;
 use crate::wire::BatchReply;
 use crate::wire::call::Connection;
 use crate::{
     Action, ClientId, EndpointId, FencingToken, JoinReply, LeaseName, Member, MemberId, Moment, OwnerId,
-    Peer, ProcessId, Renewal, Reply, Round, SetId, SetRecord,
+    ProcessId, Renewal, Reply, Round, SetId, SetRecord,
 };
 
 pub(super) const T0: Moment = Moment::from_nanos(1_000_000_000_000);
@@ -84,13 +85,23 @@ pub(super) fn answer_all(cx: &mut Context, reply: &Reply) -> Vec<Delivery> {
 
 pub(super) fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
     let members = (0..3).map(|id| Member { id: MemberId::new(id + 1), address: format!("redis{id}").into() });
-    let peer =
-        |id| Peer { id: MemberId::new(id), process: ProcessId::new(0), next: None, addresses: Vec::new() };
+    let entries = Vec::from_iter((1..=3).map(|id| Entry { process: ProcessId::new(id), since: 1 }));
+    let process = entries[endpoint.index()].process;
+    let roster = Roster { epoch: 1, entries };
+    let accepted = AcceptedRoster {
+        roster,
+        is_confirmed: true,
+        heard: 0b111,
+        age_ms: 0,
+        votes_left_ms: None,
+        outlasted_ms: vec![0; 3],
+    };
     JoinReply {
         server_time_us: now.as_nanos() / 1_000,
         voter: Some("voter".into()),
         record: Some(SetRecord::first(SetId::new(1), 30_000, members.collect())),
-        peers: (1..=3).map(peer).collect(),
+        process,
+        roster: Some(Box::new(accepted)),
         ..JoinReply::blank(MemberId::new(endpoint.index() as u64 + 1))
     }
 }

@@ -37,8 +37,6 @@ pub struct LeaseParams {
     pub ttl_ms: u32,
     /// The longest TTL that the set allows. Grace locks use it.
     pub ttl_ms_max: u32,
-    /// Whether the set is made for failovers.
-    pub failovers: bool,
     /// How long to wait for replies, in milliseconds.
     pub reply_timeout_ms: u32,
     /// How long rounds take: the 99th percentile, in nanoseconds. Zero if unknown.

@@ -10,8 +10,7 @@
 //!   refusals, the last retries come closer together. The promise of three rounds counts from the next retry after
 //!   a refusal such as `BUSY`.
 //! * A lease on grace locks is *degraded* until a renewal succeeds. If an endpoint's quarantine blocks a renewal,
-//!   the client renews again when the quarantine ends. In a set for failovers, it requests no grace locks
-//!   meanwhile, because the next new primary would wait for them.
+//!   the client renews again when the quarantine ends.
 //! * To revoke a lease, an operator forbids the owner to renew, on a majority of endpoints. The lease ends as soon
 //!   as one endpoint reports the revocation. The lock remains until the release or the TTL, so that the work can
 //!   clean up.
@@ -62,7 +61,6 @@ pub struct HeldLease {
     quorum: Quorum,
     fence: FencingToken,
     ttl_ms_max: u32,
-    failovers: bool,
     reply_timeout_ms: u32,
     /// The TTL of the latest round. It varies if the TTL is adaptive.
     ttl_ms: u32,
@@ -110,7 +108,6 @@ impl HeldLease {
             quorum,
             fence: grant.fence,
             ttl_ms_max: params.ttl_ms_max,
-            failovers: params.failovers,
             reply_timeout_ms: params.reply_timeout_ms,
             ttl_ms,
             state: State::Held,
@@ -408,16 +405,14 @@ impl HeldLease {
     /// Whether the next round should request grace locks: a renewal has no majority, and little time is left.
     /// Grace locks last longer, in case replies are lost again. If they are refused, the next round is a
     /// normal renewal. If another owner holds a lock, there is no request for grace locks, because they would
-    /// block that owner. Nor is there one while a member of a set for failovers is in quarantine: it would hardly get a
-    /// majority, and the next new primary would wait for its locks.
+    /// block that owner.
     fn wants_grace(&self, now: Moment) -> bool {
         let is_tried = self.rounds.back().is_some_and(|newest| newest.purpose == Purpose::Grace);
         let is_contested = self.rounds.iter().any(ActiveRound::is_contested);
-        let is_in_maintenance = self.failovers && self.rounds.iter().any(ActiveRound::is_held_up);
         let is_late = self.deadline.minus_ns(self.part_ns(4)) <= now;
         // The holder may ask for several renewals at once. Give the first one time for its replies.
         let is_overdue = self.unconfirmed_since.is_some_and(|t0| t0.plus_ns(self.part_ns(10)) <= now);
-        is_late && is_overdue && !is_tried && !is_contested && !is_in_maintenance && !self.degraded
+        is_late && is_overdue && !is_tried && !is_contested && !self.degraded
     }
 
     /// When to tell the holder that the lease is over: a few milliseconds before the deadline.

@@ -39,7 +39,9 @@ impl HeldLease {
         let active = &mut self.rounds[index];
         let newest = round == self.round;
         let lacks_lock = matches!(reply, Reply::Missing | Reply::Held { .. });
-        if lacks_lock && active.purpose == Purpose::Renew && newest && active.awaits(endpoint) {
+        // A request that is made now may reach a process that has given up one of this round's voters.
+        let may_restore = newest && active.awaits(endpoint) && !active.is_contradicted;
+        if lacks_lock && active.purpose == Purpose::Renew && may_restore {
             let action = Action::Restore { ttl_ms: active.ttl_ms, fence: self.fence };
             self.request = Some(Request { endpoints: EndpointSet::from(endpoint), round, action });
             // The reply to the restore is the vote. Behind another owner's lock, it only leaves a claim.

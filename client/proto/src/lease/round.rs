@@ -35,8 +35,6 @@ pub(super) struct ActiveRound {
     pub(super) is_contradicted: bool,
     /// Endpoints whose key holds another owner's lock, or something other than a lock.
     against: EndpointSet,
-    /// Whether an endpoint was in quarantine.
-    has_met_quarantine: bool,
 }
 
 /// How a reply changed a round.
@@ -56,17 +54,7 @@ impl ActiveRound {
     pub(super) fn new(round: Round, purpose: Purpose, t0: Moment, ttl_ms: u32, quorum: Quorum) -> Self {
         let tally = Tally::new(quorum);
         let (later, against) = (EndpointSet::EMPTY, EndpointSet::EMPTY);
-        Self {
-            round,
-            purpose,
-            t0,
-            ttl_ms,
-            tally,
-            later,
-            is_contradicted: false,
-            against,
-            has_met_quarantine: false,
-        }
+        Self { round, purpose, t0, ttl_ms, tally, later, is_contradicted: false, against }
     }
 
     /// The deadline that this round gives the lease.
@@ -99,11 +87,6 @@ impl ActiveRound {
         self.purpose == Purpose::Renew && !self.has_majority()
     }
 
-    /// Whether this is a renewal that lacks a majority, and the vote of an endpoint in quarantine.
-    pub(super) fn is_held_up(&self) -> bool {
-        self.has_met_quarantine && self.is_unconfirmed()
-    }
-
     /// Whether this round's own replies may still extend the deadline.
     pub(super) fn is_open(&self) -> bool {
         self.purpose != Purpose::Spread && !self.has_majority() && !self.tally.has_failed()
@@ -127,7 +110,6 @@ impl ActiveRound {
         if !self.tally.cast(endpoint, reply.vote()) {
             return Progress::Open;
         }
-        self.has_met_quarantine |= matches!(reply, Reply::Quarantined { .. });
         if matches!(reply, Reply::Held { .. }) {
             self.against.insert(endpoint);
         }

@@ -15,13 +15,10 @@ pub enum MembershipError {
     Unknown,
     /// The endpoint reports a problem that keeps it from voting, with the remedy.
     Trouble(Trouble),
-    /// The endpoint is the server that votes as another endpoint of the list, or did until recently.
+    /// The endpoint is the server that votes as another endpoint of the list.
     DuplicateServer {
         /// The number of the other endpoint, from 1.
         place: usize,
-        /// Whether the other endpoint's address now leads elsewhere. Its old votes may count for the length
-        /// of a quarantine.
-        has_left: bool,
     },
     /// The endpoint's clock is more than 1 s away from all others.
     Clock {
@@ -69,9 +66,9 @@ pub enum MembershipError {
         /// The number of the other endpoint, from 1.
         place: usize,
     },
-    /// The endpoint has a copy of another server's data, and that server votes.
+    /// The members of an ordinary set have given up the endpoint's process for another with the same data or address.
     Copy {
-        /// The address of that server.
+        /// The recorded address of its member.
         original: Arc<str>,
     },
     /// The endpoint runs a new process at an unknown address, and a member is missing. It may be a copy.
@@ -79,7 +76,7 @@ pub enum MembershipError {
         /// The recorded address of its member.
         original: Arc<str>,
     },
-    /// In a set for failovers, not every member has given up the process before this one.
+    /// Too few members have given up the process before this one.
     Unconfirmed {
         /// The address of a member that has not answered. `None` if all have.
         missing: Option<Arc<str>>,
@@ -142,13 +139,9 @@ impl MembershipError {
         let (problem, remedy): (String, Remedy) = match self {
             Self::Unknown => return "it does not vote yet".into(),
             Self::Trouble(trouble) => return trouble.clone(),
-            Self::DuplicateServer { place, has_left: false } => (
+            Self::DuplicateServer { place } => (
                 format!("it is the same server as endpoint {place}, or has a copy of its data"),
                 remedy!["each vote needs a server of its own; ", Check::Doctor, " tells which of the two it is, and what to do"],
-            ),
-            Self::DuplicateServer { place, has_left: true } => (
-                format!("its server was endpoint {place} until now, and votes it gave there may still count"),
-                "it votes here within 31 s".into(),
             ),
             Self::Clock { ahead_s } => {
                 let side = if *ahead_s > 0 { "ahead of" } else { "behind" };
@@ -185,13 +178,10 @@ impl MembershipError {
                 ask_doctor(),
             ),
             Self::Copy { original } => (
-                format!(
-                    "the others count another process as {original}, so the old server may still run, or a copy of its data"
-                ),
+                format!("the others have given this server up for another one, which has had the address or the data of {original}"),
                 remedy![
-                    "if two servers have had that address or that data, keep clients away from the one that is not needed, and ",
-                    Action::Retire,
-                    ". After a mere restart, wait 31 s"
+                    "if that other server is off for good, restart this one. Otherwise keep clients away from this one, and ",
+                    Action::Retire
                 ],
             ),
             Self::UnknownAddress { original } => (
@@ -199,12 +189,12 @@ impl MembershipError {
                 format!("list it as {original} if it is that server, or let this client reach every member").into(),
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
-                format!("it is a new primary, and votes only after every member has given up the old one; {missing} has not"),
+                format!("it is a new process, and votes only after the other members have given up the old one; {missing} has not"),
                 remedy![format!("let this client reach {missing}; "), if_gone(missing)],
             ),
             Self::Unconfirmed { missing: None } => (
-                "the other members count another primary in its place".into(),
-                "wait a few seconds. If this lasts, clients reach two primaries of this member: stop the old one".into(),
+                "the other members count another process in its place".into(),
+                "wait a few seconds. If this lasts, clients reach two servers of this member: stop the old one".into(),
             ),
             Self::Unnamed => (
                 "its Sentinels do not answer or disagree, and may have replaced this primary".into(),
@@ -270,7 +260,6 @@ impl MembershipError {
             Self::Unknown
                 | Self::NoSet { .. }
                 | Self::FirstSet { .. }
-                | Self::DuplicateServer { has_left: true, .. }
                 | Self::MajorityLost { .. }
                 | Self::MajorityEmpty { .. }
                 | Self::PlaceTaken { .. }

@@ -60,3 +60,8 @@ random_id! {
     /// Identifies one run of a server. Two servers with a copy of the same member's data are two processes.
     ProcessId
 }
+
+impl ProcessId {
+    /// Stands for no process.
+    pub const NOBODY: Self = Self(0);
+}

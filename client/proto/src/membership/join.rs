@@ -1,8 +1,9 @@
 //! How an endpoint joins a set: the client's requests, and the endpoint's replies.
 //!
-//! A set never changes. Its record lists every member, and each member stores it. Members are identified by
-//! ids stored on the endpoints, never by address.
+//! A set's members never change. Its record lists every member, and each member stores it. Members are identified by
+//! ids stored on the endpoints, never by address. An operator may give a member's place to a server at another address.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 use super::address::{SLOT, is_same};
 use super::directory::SetList;
 pub use super::ids::{MemberId, ProcessId, SetId};
-use super::roster::{AcceptedRoster, Roster};
+use super::page::{CarriedPage, Lack, Page};
+use super::roster::{AcceptedRoster, Confirmation, Roster};
 use crate::server::library::LIBRARY_VERSION;
 use crate::trouble::Trouble;
 use crate::validity::TTL_MS_MAX;
@@ -35,7 +37,7 @@ pub struct Member {
     pub address: Arc<str>,
 }
 
-/// The record of a set. It is the same on each member, and never changes.
+/// The record of a set. It is the same on each member, and only the [replacement](JoinRequest::Replace) of a server changes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SetRecord {
     /// The set's id.
@@ -47,10 +49,12 @@ pub struct SetRecord {
     /// The sets that this set replaces, by an operator's command. Empty for a first set. Only that command
     /// may start a set that replaces others, after their members have left.
     pub from: Vec<SetId>,
-    /// Whether the set is made for failovers. Its members may then have replicas, and vote by their rosters.
+    /// Whether the set is made for failovers. Its members may then have replicas.
     pub failovers: bool,
     /// The sets that grant the leases, if this one is a [directory](super::directory).
     pub list: Option<Arc<SetList>>,
+    /// How often an operator has given a member another server: its generation. Other members have generation 0.
+    pub replaced: BTreeMap<MemberId, u32>,
 }
 
 /// A client's request to an endpoint about its membership. Each is atomic, and safe to repeat.
@@ -107,21 +111,24 @@ pub enum JoinRequest {
         /// The set's id.
         set: SetId,
     },
-    /// Record these processes as other members of this set. A client that reaches two members introduces them
-    /// to each other.
-    Introduce {
+    /// Record a further address of another member. Only accepted if the endpoint's roster has this process.
+    Locate {
+        /// The member's id.
+        id: MemberId,
+        /// Its process.
+        process: ProcessId,
+        /// How the client reaches it.
+        address: Arc<str>,
+    },
+    /// Give a member's place to a server at another address, and give up its process. No server with data of an earlier
+    /// generation votes as that member again. That member itself leaves the set. Only accepted by a member of this set.
+    Replace {
         /// The set's id.
         set: SetId,
-        /// The processes that the client reaches.
-        processes: Vec<Introduction>,
-    },
-    /// Do not vote for a while, because other members may still count this member's previous process. Only
-    /// accepted by this process.
-    Hold {
-        /// The process id.
-        process: ProcessId,
-        /// The length of the quarantine.
-        quarantine_ms: u32,
+        /// The member, with its new address.
+        member: Member,
+        /// Its new generation. An earlier one than the endpoint's changes nothing.
+        generation: u32,
     },
     /// Leave the set, because its record was copied from another member with the data, or from its primary, or is that of
     /// an earlier set. Only accepted by this process.
@@ -131,15 +138,21 @@ pub enum JoinRequest {
     },
     /// Accept a roster, if it [may follow](Roster::may_follow) the current one.
     Propose(Roster),
-    /// Vote after a quarantine, because every member has accepted the roster with which this process entered.
-    Confirm {
+    /// Vote after a quarantine, because the other members have accepted the roster with which this process entered.
+    Confirm(Confirmation),
+    /// Ask a process that [lacks](JoinReply::lack) something for the turn to carry pages to it.
+    TakeTurn,
+    /// Add a [page](JoinReply::page) to the reply, unless the endpoint may serve none at present.
+    ReadPage {
+        /// Which one. The first is 0.
+        cursor: u32,
+    },
+    /// Copy another member's page.
+    WritePage(Box<CarriedPage>),
+    /// From an operator: this process has been asked about every job that has a key, so its memory has them all.
+    Loaded {
         /// The process id.
         process: ProcessId,
-        /// The roster's epoch.
-        epoch: u32,
-        /// The longest [`votes_left_ms`](AcceptedRoster::votes_left_ms) of the other members, if each has named one. The
-        /// process waits that long, and at least 5 s; without it, for the longest TTL of any set.
-        wait_ms: Option<u64>,
     },
     /// From an operator: this endpoint has never voted, so it need not wait. Only counts if no record on the
     /// endpoint contradicts it, and the endpoint was not promoted from a replica.
@@ -151,27 +164,11 @@ pub enum JoinRequest {
     Forget,
 }
 
-/// A process that a client has reached as a member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Introduction {
-    /// The member's id.
-    pub id: MemberId,
-    /// The process id.
-    pub process: ProcessId,
-    /// How the client reaches it. `None` if the address may belong to another server.
-    pub address: Option<Arc<str>>,
-}
-
 /// A member, as another member knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
     /// The member's id.
     pub id: MemberId,
-    /// The process that currently counts as this member.
-    pub process: ProcessId,
-    /// The process that will replace it, and in how many milliseconds, unless a client that still reaches the
-    /// current process objects.
-    pub next: Option<(ProcessId, u64)>,
     /// Addresses by which clients reach it, in addition to the one in the set's record.
     pub addresses: Vec<Arc<str>>,
 }
@@ -197,10 +194,16 @@ pub struct JoinReply {
     pub trouble: Option<Trouble>,
     /// The process id.
     pub process: ProcessId,
-    /// The other members of its set that clients have introduced to it.
+    /// What it knows of the other members of an ordinary set.
     pub peers: Vec<Peer>,
-    /// In a set for failovers, the last roster that the process has accepted.
+    /// The process's roster. In a set for failovers, it has none until it has accepted one.
     pub roster: Option<Box<AcceptedRoster>>,
+    /// The latest processes that were given up for others in an ordinary set, and never vote again.
+    pub barred: Vec<ProcessId>,
+    /// What it has still to copy from the other members, if anything.
+    pub lack: Option<Lack>,
+    /// The page that was [asked for](JoinRequest::ReadPage).
+    pub page: Option<Box<Page>>,
     /// Whether the process remembers a vote, whatever keys it has lost, or was promoted.
     pub has_voted: bool,
     /// Whether it is declared new, and has not started in a set since.
@@ -217,7 +220,7 @@ pub struct JoinReply {
     pub other_sets: Vec<Space>,
     /// When it may last have forgotten the start of a job.
     pub last_loss: Option<Loss>,
-    /// Whether it can list all of its locks. Those of library 16 are keys, also for a while after an upgrade.
+    /// Whether it can list all of its locks. For a while after an upgrade, some may still be keys.
     pub lists_locks: bool,
     /// `false` if the client reached the server without the word of its Sentinels, which may have replaced it. The
     /// connection adds this to the reply. Such a server keeps a place that it has, and gets none.
@@ -238,9 +241,12 @@ impl JoinReply {
             record: None,
             quarantine: None,
             trouble: None,
-            process: ProcessId::new(0),
+            process: ProcessId::NOBODY,
             peers: Vec::new(),
             roster: None,
+            barred: Vec::new(),
+            lack: None,
+            page: None,
             has_voted: false,
             is_declared: false,
             is_promoted: false,
@@ -253,6 +259,12 @@ impl JoinReply {
             is_named: true,
             early_ns: 0,
         }
+    }
+
+    /// Whether it is a member that does not vote before a client has confirmed its process.
+    #[must_use]
+    pub fn is_unconfirmed(&self) -> bool {
+        self.voter.is_some() && self.roster.as_ref().is_none_or(|accepted| !accepted.is_confirmed)
     }
 
     /// What keeps the endpoint from voting in a set that is made for failovers, or is not.
@@ -330,12 +342,9 @@ impl Peer {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.splitn(5, ':');
         let id = MemberId::from_hex(parts.next()?)?;
-        let process = ProcessId::from_hex(parts.next()?)?;
-        let next = parts.next()?;
-        let left_ms = parts.next()?.parse().ok()?;
-        let next = if next.is_empty() { None } else { Some((ProcessId::from_hex(next)?, left_ms)) };
-        let addresses = parts.next()?.split('|').filter(|address| !address.is_empty());
-        Some(Self { id, process, next, addresses: addresses.map(decode_address).collect::<Option<_>>()? })
+        // The three fields in between are for the clients of 0.2.0.
+        let addresses = parts.nth(3)?.split('|').filter(|address| !address.is_empty());
+        Some(Self { id, addresses: addresses.map(decode_address).collect::<Option<_>>()? })
     }
 }
 
@@ -343,7 +352,15 @@ impl SetRecord {
     /// The record of a first set that is not made for failovers.
     #[must_use]
     pub const fn first(set: SetId, ttl_ms: u32, members: Vec<Member>) -> Self {
-        Self { set, ttl_ms, members, from: Vec::new(), failovers: false, list: None }
+        Self {
+            set,
+            ttl_ms,
+            members,
+            from: Vec::new(),
+            failovers: false,
+            list: None,
+            replaced: BTreeMap::new(),
+        }
     }
 
     /// Makes this the record of a directory, if there is a list.
@@ -381,6 +398,61 @@ impl SetRecord {
     #[must_use]
     pub fn has_member(&self, id: MemberId) -> bool {
         self.members.iter().any(|member| member.id == id)
+    }
+
+    /// A member's index.
+    #[must_use]
+    pub fn place_of(&self, id: MemberId) -> Option<usize> {
+        self.members.iter().position(|member| member.id == id)
+    }
+
+    /// How often an operator has given this member another server.
+    #[must_use]
+    pub fn generation_of(&self, id: MemberId) -> u32 {
+        self.replaced.get(&id).copied().unwrap_or_default()
+    }
+
+    /// Gives a member its new address, unless this record has a later generation of it. Returns whether that is a change.
+    pub fn replace(&mut self, member: &Member, generation: u32) -> bool {
+        let earlier = self.generation_of(member.id);
+        let Some(own) = self.members.iter_mut().find(|own| own.id == member.id) else { return false };
+        let is_change = generation > earlier || generation == earlier && own != member;
+        if is_change {
+            own.clone_from(member);
+            self.replaced.insert(member.id, generation);
+        }
+        is_change
+    }
+
+    /// A replacement that another record of this set has missed: the member and its generation. If two commands have
+    /// replaced one member at once, the larger address wins.
+    #[must_use]
+    pub fn replacement_beyond(&self, other: &Self) -> Option<(&Member, u32)> {
+        let mut pairs = self.members.iter().zip(&other.members).filter(|_| self.set == other.set);
+        pairs.find_map(|(own, theirs)| {
+            let generation = *self.replaced.get(&own.id)?;
+            ((generation, &own.address) > (other.generation_of(own.id), &theirs.address))
+                .then_some((own, generation))
+        })
+    }
+
+    /// The generations in the format of a record: `ID:N,...`, or `-` if no member was replaced.
+    #[must_use]
+    pub fn replaced_text(&self) -> String {
+        let text = |member: &Member| Some(format!("{}:{}", member.id, self.replaced.get(&member.id)?));
+        let replaced = Vec::from_iter(self.members.iter().filter_map(text));
+        if replaced.is_empty() { "-".to_owned() } else { replaced.join(",") }
+    }
+
+    /// Adds the generations in the format of a record. `None` if that is invalid.
+    #[must_use]
+    pub fn with_replaced(self, text: &str) -> Option<Self> {
+        let parse = |text: &str| {
+            let (id, generation) = text.split_once(':')?;
+            Some((MemberId::from_hex(id)?, generation.parse().ok()?))
+        };
+        let replaced = text.split(',').filter(|text| *text != "-").map(parse).collect::<Option<_>>()?;
+        Some(Self { replaced, ..self })
     }
 
     /// Whether the members of both sets have the same addresses.
@@ -434,6 +506,7 @@ impl SetRecord {
             },
             failovers: marked.is_some(),
             list,
+            replaced: BTreeMap::new(),
         })
     }
 }

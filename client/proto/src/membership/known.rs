@@ -1,10 +1,9 @@
-//! What a client remembers of each endpoint, and of the servers that have voted as one.
+//! What a client remembers of each endpoint.
 
 use std::sync::Arc;
 
-use super::join::{JoinReply, JoinRequest, MemberId, ProcessId};
+use super::join::{JoinReply, JoinRequest};
 use crate::clocks::ClockOffset;
-use crate::quorum::EndpointId;
 use crate::time::Moment;
 
 /// How much earlier the end of a quarantine must be to count as news.
@@ -14,6 +13,8 @@ pub(super) const QUARANTINE_NEWS_NS: u64 = 1_000_000_000;
 #[derive(Clone, Debug, Default)]
 pub(super) struct KnownEndpoint {
     pub(super) reply: Option<JoinReply>,
+    /// Whether it has become unreachable since that reply.
+    pub(super) is_down: bool,
     /// The end of its quarantine. Small corrections towards an earlier end are ignored.
     pub(super) quarantined_until: Moment,
     /// The end of its quarantine, exactly as last reported.
@@ -45,16 +46,4 @@ impl KnownEndpoint {
             self.quarantined_until = until;
         }
     }
-}
-
-/// A server, and the single endpoint that it votes as.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Voter {
-    pub(super) id: MemberId,
-    pub(super) process: ProcessId,
-    pub(super) endpoint: EndpointId,
-    /// The end of the quarantine in which the server was first seen. It did not vote before.
-    pub(super) votes_from: Moment,
-    /// When the endpoint's address began to lead elsewhere, or nowhere.
-    pub(super) departure: Option<Moment>,
 }

@@ -1,14 +1,14 @@
 //! Decides which endpoints vote for a client: what to ask each endpoint before sending it a batch, and whose
 //! votes count.
 //!
-//! A set of endpoints never changes. Each member stores its record, and a majority is more than half of the
+//! A set's members never change. Each member stores its record, and a majority is more than half of the
 //! recorded members, whatever the client's list says. A first set needs every endpoint of the list once. An
 //! endpoint that lost its data gets its record back while a majority of members still has theirs.
 //!
 //! [`join`]: how an endpoint joins a set. `places`: which set and member that is. [`first_set`]: an operator makes a
 //! set. [`set_move`]: an operator moves endpoints to another set, or gets a `move_error`.
-//! `succession`: keeps two servers with the same member's data from both voting. In a set that is made
-//! for failovers, it uses a [`roster`]. `lists`: whether the client's list fits its set. [`address`]: compares
+//! `succession`: decides by a [`roster`] which process votes as a member. [`page`], [`carrier`]: how a new one
+//! catches up. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
 //! `known`, `sightings`: what is remembered of each endpoint, and of its records.
 //!
@@ -26,8 +26,8 @@
 //! * A new set starts to vote when all its members have accepted it, and the longest of their quarantines is over.
 //!   Clients ask the members in one order, so two clients cannot each recruit some members for a different set.
 //! * An endpoint that lost all its data rejoins its set if a majority of that set still votes. It also rejoins if
-//!   each other member either votes or has lost its data too. The endpoint then serves a quarantine, even if an
-//!   operator has declared it new.
+//!   each other member either votes or has lost its data too. The endpoint then catches up or serves a quarantine,
+//!   even if an operator has declared it new.
 //! * For clients that create no set, a minority restores no empty endpoint, except in a cluster. The addresses may lead to new
 //!   servers while the old ones still grant to connected clients. A move then needs the operator's word that those are gone.
 //! * For those clients, a promoted replica leaves an ordinary set, because its primary may still vote there.
@@ -44,6 +44,7 @@
 #![doc = include_str!("waits.md")]
 
 pub mod address;
+pub mod carrier;
 pub mod directory;
 mod error;
 pub mod first_set;
@@ -52,6 +53,7 @@ pub mod join;
 mod known;
 mod lists;
 mod move_error;
+pub mod page;
 mod places;
 mod remedies;
 pub mod roster;
@@ -64,15 +66,14 @@ use std::sync::Arc;
 
 use self::directory::SetList;
 pub use self::error::MembershipError;
-use self::join::{JoinReply, JoinRequest, Member, MemberId, ProcessId, SetId, SetRecord};
-use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS, Voter};
+use self::join::{JoinReply, JoinRequest, Member, MemberId, SetId, SetRecord};
+use self::known::{KnownEndpoint, QUARANTINE_NEWS_NS};
 use self::sightings::Sightings;
 use self::succession::Succession;
 use crate::advice::Reader;
 use crate::clocks::ClockOffset;
 use crate::quorum::{EndpointId, Quorum};
 use crate::time::Moment;
-use crate::validity::VOTE_MS_MAX;
 
 /// The pause between calls that change nothing. It doubles after every eight such calls, at most four times.
 const RETRY_MS: u64 = 250;
@@ -111,8 +112,6 @@ pub struct Membership {
     succession: Succession,
     endpoints: Vec<KnownEndpoint>,
     sightings: Sightings,
-    /// Servers that vote as an endpoint, or did until recently.
-    voters: Vec<Voter>,
     /// This machine's wall clock.
     clock: ClockOffset,
     /// The set whose votes count.
@@ -142,7 +141,6 @@ impl Membership {
             ttl_ms_max,
             endpoints,
             sightings: Sightings::default(),
-            voters: Vec::new(),
             clock: ClockOffset::default(),
             set: None,
             generation: 0,
@@ -222,6 +220,12 @@ impl Membership {
         self.known(endpoint).reply.as_ref()
     }
 
+    /// Whether the endpoint has answered over its current connection, and is still reachable.
+    #[must_use]
+    pub fn answers(&self, endpoint: EndpointId) -> bool {
+        self.reply(endpoint).is_some() && !self.known(endpoint).is_down
+    }
+
     /// When the endpoint's quarantine ends. In the past if it votes.
     #[must_use]
     pub fn quarantined_until(&self, endpoint: EndpointId) -> Moment {
@@ -251,9 +255,7 @@ impl Membership {
 
     /// Until when this request would tell nothing new. `None` if it may.
     fn asked_until(&self, now: Moment, endpoint: EndpointId, next: &JoinRequest) -> Option<Moment> {
-        let is_hold = |request: &JoinRequest| matches!(request, JoinRequest::Hold { .. });
-        let is_same = |asked: &JoinRequest| asked == next || is_hold(asked) && is_hold(next);
-        let (_, until) = self.known(endpoint).asked.iter().find(|(asked, _)| is_same(asked))?;
+        let (_, until) = self.known(endpoint).asked.iter().find(|(asked, _)| asked == next)?;
         Some(*until).filter(|until| now < *until)
     }
 
@@ -297,34 +299,17 @@ impl Membership {
             known.changed_at = received;
         }
         known.voter.clone_from(&reply.voter);
-        let id = reply.id;
-        let process = reply.process;
-        known.reply = Some(reply);
+        (known.reply, known.is_down) = (Some(reply), false);
         self.follow_records(endpoint);
         self.follow_majority();
         self.follow_succession(received, endpoint);
-        self.recount_voters(received, endpoint, id, process);
     }
 
-    /// Records the server behind an endpoint as a voter if it votes, and ends the votes of servers that it
-    /// replaced.
-    fn recount_voters(&mut self, received: Moment, endpoint: EndpointId, id: MemberId, process: ProcessId) {
-        if matches!(
-            self.next(received, endpoint),
-            Ok(Next::Votes(_) | Next::Join(JoinRequest::Introduce { .. }))
-        ) {
-            let is_other =
-                |voter: &Voter| voter.endpoint == endpoint && (voter.id, voter.process) != (id, process);
-            self.depart(received, is_other);
-            let is_known = |voter: &Voter| (voter.id, voter.process) == (id, process);
-            let earlier = self.voters.iter().find(|voter| is_known(voter)).map(|voter| voter.votes_from);
-            let votes_from = earlier.unwrap_or_else(|| self.known(endpoint).held_until);
-            self.voters.retain(|voter| !is_known(voter));
-            self.voters.push(Voter { id, process, endpoint, votes_from, departure: None });
+    /// Handles an endpoint that has become unreachable. An ordinary set takes a new process without it.
+    pub fn handle_down(&mut self, now: Moment, endpoint: EndpointId) {
+        if !std::mem::replace(&mut self.endpoints[endpoint.index()].is_down, true) {
+            self.follow_succession(now, endpoint);
         }
-        let replaced: Vec<EndpointId> =
-            self.quorum().ids().filter(|&endpoint| self.is_copy(received, endpoint)).collect();
-        self.depart(received, |voter| replaced.contains(&voter.endpoint));
     }
 
     /// Forgets an endpoint's replies. Its address may now lead to another server, or to other data.
@@ -334,7 +319,6 @@ impl Membership {
         known.asked.clear();
         known.blank_since = None;
         known.unchanged = 0;
-        self.depart(now, |voter| voter.endpoint == endpoint);
         self.follow_succession(now, endpoint);
     }
 
@@ -443,6 +427,12 @@ impl Membership {
             self.generation += u64::from(self.set.is_some());
             self.set = Some(newer);
         }
+        let Some(set) = &mut self.set else { return };
+        for record in self.endpoints.iter().filter_map(|known| known.reply.as_ref()?.record.as_ref()) {
+            while let Some((member, generation)) = record.replacement_beyond(set) {
+                set.replace(member, generation);
+            }
+        }
     }
 
     /// The set that keeps the votes of this one from counting: the client follows another, or another has a majority
@@ -468,20 +458,20 @@ impl Membership {
             return Ok(Next::Join(JoinRequest::Leave { process: reply.process }));
         }
         // First, because the obstacle may be that its set was not made for failovers yet.
-        if let Some(leave) = self.outdated(endpoint, reply) {
-            return Ok(Next::Join(leave));
+        if let Some(request) = self.outdated(endpoint, reply).or_else(|| self.missed_replacement(reply)) {
+            return Ok(Next::Join(request));
         }
         if let Some(trouble) = self.obstacle(endpoint, reply) {
             return Err(MembershipError::Trouble(trouble));
         }
-        if !reply.is_named && !self.succession.vouches_for(endpoint) {
+        // No Sentinel needs to name a process that the other members count.
+        if !reply.is_named && !self.undisputed().contains(endpoint) {
             return Err(MembershipError::Unnamed);
         }
-        if let Some(leave) = reply.record.as_ref().and_then(|own| self.misplaced(now, endpoint, reply, own)) {
+        if let Some(leave) = reply.record.as_ref().and_then(|own| self.misplaced(endpoint, reply, own)) {
             return Ok(Next::Join(leave));
         }
-        if let Some(error) = self.duplicate_of(now, endpoint, reply.id).or_else(|| self.clock_error(endpoint))
-        {
+        if let Some(error) = self.duplicate_of(endpoint, reply.id).or_else(|| self.clock_error(endpoint)) {
             return Err(error);
         }
         if let Some(record) = &reply.record
@@ -514,7 +504,7 @@ impl Membership {
             (Some(_), Some(_), _) if self.is_clock_wanted(endpoint) || self.is_reason_wanted(endpoint) => {
                 Ok(Next::Confirm)
             }
-            (Some(record), Some(voter), _) => self.next_of_member(now, endpoint, reply, record, voter),
+            (Some(_), Some(voter), _) => self.next_of_member(now, endpoint, reply, voter),
             (Some(record), None, _) => self.start(now, record).map(Next::Join),
             (None, ..) => match self.set_of_others(endpoint) {
                 Some(record) => self.place_in(now, endpoint, reply.id, record),
@@ -538,24 +528,15 @@ impl Membership {
         others().filter_map(is_lost).chain(changed_at).max().unwrap_or_default()
     }
 
-    /// Whether this server already votes as another endpoint. After an address has changed, its earlier votes
-    /// may still count in a round.
-    fn duplicate_of(&self, now: Moment, endpoint: EndpointId, id: MemberId) -> Option<MembershipError> {
-        let counts = |voter: &&Voter| {
-            voter.id == id && voter.endpoint != endpoint && voter.departure.is_none_or(|at| now < over(at))
+    /// Whether this server, or one with the same data, votes as another endpoint.
+    fn duplicate_of(&self, endpoint: EndpointId, id: MemberId) -> Option<MembershipError> {
+        let is_twin = |other: &EndpointId| {
+            *other != endpoint
+                && self.answers(*other)
+                && self.reply(*other).is_some_and(|reply| reply.id == id)
         };
-        let twin = self.voters.iter().find(counts)?;
-        let has_left = twin.departure.is_some();
-        Some(MembershipError::DuplicateServer { place: twin.endpoint.index() + 1, has_left })
-    }
-
-    /// Records that voters have left; the first departure counts. Forgets servers that never voted, or left
-    /// so long ago that no round counts their votes.
-    fn depart(&mut self, now: Moment, departs: impl Fn(&Voter) -> bool) {
-        for voter in self.voters.iter_mut().filter(|voter| departs(voter)) {
-            voter.departure.get_or_insert(now);
-        }
-        self.voters.retain(|voter| voter.departure.is_none_or(|at| now < over(at) && voter.votes_from <= at));
+        let twin = self.undisputed().iter().find(is_twin)?;
+        Some(MembershipError::DuplicateServer { place: twin.index() + 1 })
     }
 }
 
@@ -569,11 +550,6 @@ enum Next {
 
 fn is_in(reply: &JoinReply, set: SetId) -> bool {
     reply.record.as_ref().is_some_and(|record| record.set == set)
-}
-
-/// When no round counts the votes of a server that left at this moment any more.
-const fn over(departure: Moment) -> Moment {
-    departure.plus_ms(VOTE_MS_MAX as u64)
 }
 
 /// The members' addresses as text.

@@ -15,7 +15,13 @@ impl Membership {
     pub(super) fn is_address_of(&self, address: &str, member: &Member) -> bool {
         let reached =
             |peer: &Peer| peer.id == member.id && peer.addresses.iter().any(|known| is_same(known, address));
-        is_same(address, &member.address) || self.replies().any(|(_, reply)| reply.peers.iter().any(reached))
+        // The addresses that a replaced server had lead to no member.
+        let generation =
+            |record: Option<&SetRecord>| record.map_or(0, |record| record.generation_of(member.id));
+        let is_current =
+            |reply: &JoinReply| generation(reply.record.as_ref()) >= generation(self.set.as_ref());
+        is_same(address, &member.address)
+            || self.replies().any(|(_, reply)| reply.peers.iter().any(reached) && is_current(reply))
     }
 
     /// The member at this address. If several were reached there, for example at each machine's own `localhost`, only
@@ -105,8 +111,11 @@ impl Membership {
             let other = |(place, _): &(usize, &JoinReply)| *place != endpoint.index();
             self.replies().filter(other).filter_map(|(_, reply)| reply.record.as_ref())
         };
-        let is_current = |record: &&SetRecord| self.set.as_ref().is_some_and(|set| set.set == record.set);
-        others().find(is_current).or_else(|| others().next())
+        // Any one record may have missed the replacement of a member.
+        self.set
+            .as_ref()
+            .filter(|set| others().any(|record| record.set == set.set))
+            .or_else(|| others().next())
     }
 
     /// Finds the place of an endpoint without a set, when others have one. It has not accepted a first set
@@ -196,7 +205,7 @@ impl Membership {
                     return Err(MembershipError::FirstSet { missing: place + 1 });
                 }
                 let place = if place == endpoint.index() { twin } else { place } + 1;
-                return Err(MembershipError::DuplicateServer { place, has_left: false });
+                return Err(MembershipError::DuplicateServer { place });
             }
             members.push(Member { id: reply.id, address: Arc::clone(address) });
         }

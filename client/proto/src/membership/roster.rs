@@ -1,4 +1,4 @@
-//! Rosters: which processes vote together in a set that is made for failovers. `server/roster.lua` has the rules.
+//! Rosters: which processes vote together. `server/entries.lua` and `server/roster.lua` have the rules.
 
 use std::fmt;
 
@@ -9,8 +9,13 @@ use super::ids::ProcessId;
 pub struct Entry {
     /// The process id.
     pub process: ProcessId,
-    /// The epoch in which the process entered.
+    /// The epoch in which the process entered. Zero for the entries with which a process of an ordinary set starts.
     pub since: u32,
+}
+
+impl Entry {
+    /// No process. In a proposal, each member keeps the entry that it has instead.
+    pub const NONE: Self = Self { process: ProcessId::NOBODY, since: 0 };
 }
 
 /// One process for each member of a set.
@@ -27,12 +32,32 @@ pub struct Roster {
 pub struct AcceptedRoster {
     /// The roster.
     pub roster: Roster,
-    /// Whether every member has accepted the process's own entry. It does not vote before.
+    /// Whether the other members have accepted the process's own entry. It does not vote before.
     pub is_confirmed: bool,
+    /// A bit for each member whose leases with the predecessors the process has waited for, or copied.
+    pub heard: u16,
     /// How long ago the process accepted the roster.
     pub age_ms: u64,
     /// How long a lease may last that has a vote of the process's member. `None` if it is not confirmed.
     pub votes_left_ms: Option<u64>,
+    /// For each member, how long a lease may last that the process has granted with one of that member's earlier processes.
+    pub outlasted_ms: Vec<u64>,
+}
+
+/// A client's word to a process that the other members have accepted it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Confirmation {
+    /// The process id.
+    pub process: ProcessId,
+    /// Its roster's epoch.
+    pub epoch: u32,
+    /// The longest time that those members have named, if each has. The process waits that long, unless it catches up; without
+    /// it, for the longest TTL of any set. In a set for failovers, it waits at least 5 s.
+    pub wait_ms: Option<u64>,
+    /// Their longest quarantine. A new process waits for that too.
+    pub rest_ms: u64,
+    /// A bit for each of them, by its index in the set.
+    pub heard: u16,
 }
 
 impl Roster {
@@ -52,7 +77,9 @@ impl Roster {
     #[must_use]
     pub fn may_follow(&self, process: ProcessId, current: Option<&Self>) -> bool {
         let is_allowed = |(at, entry): (usize, &Entry)| {
-            entry.since == self.epoch || current.is_some_and(|current| current.entries.get(at) == Some(entry))
+            entry.since == self.epoch
+                || *entry == Entry::NONE
+                || current.is_some_and(|current| current.entries.get(at) == Some(entry))
         };
         self.entry_of(process).is_some()
             && self.epoch > current.map_or(0, |current| current.epoch)
@@ -61,7 +88,7 @@ impl Roster {
 }
 
 impl AcceptedRoster {
-    /// Parses `EPOCH CONFIRMED MS ENTRY,...` from a reply.
+    /// Parses `EPOCH CONFIRMED MS ENTRY,... MS,... HEARD` from a reply.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let entry = |text: &str| {
@@ -73,7 +100,16 @@ impl AcceptedRoster {
         let is_confirmed = parts.next()? == "1";
         let age_ms = parts.next()?.parse().ok()?;
         let entries = parts.next()?.split(',').map(entry).collect::<Option<_>>()?;
-        Some(Self { roster: Roster { epoch, entries }, is_confirmed, age_ms, votes_left_ms: None })
+        let outlasted_ms = parts.next()?.split(',').map(|ms| ms.parse().ok()).collect::<Option<_>>()?;
+        let heard = parts.next()?.parse().ok()?;
+        Some(Self {
+            roster: Roster { epoch, entries },
+            is_confirmed,
+            heard,
+            age_ms,
+            votes_left_ms: None,
+            outlasted_ms,
+        })
     }
 }
 

@@ -21,6 +21,13 @@ struct Sighting {
 impl Sightings {
     /// Handles a record that an endpoint shows. Older data that comes back changes nothing.
     pub(super) fn see(&mut self, endpoint: EndpointId, record: &SetRecord) {
+        for last in &mut self.0 {
+            while let Some((member, generation)) = record.replacement_beyond(&last.record) {
+                last.record.replace(member, generation);
+                last.unlisted.retain(|other| other.id != member.id);
+                last.unlisted.push(member.clone());
+            }
+        }
         let is_current = |last: &SetRecord| last.set == record.set || last.from.contains(&record.set);
         if self.0.iter().any(|last| last.shown_by.contains(&endpoint) && is_current(&last.record)) {
             return;

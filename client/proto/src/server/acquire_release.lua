@@ -1,6 +1,6 @@
 -- luacheck: globals acquire release
--- luacheck: read globals space quarantine_ms note_on drop_note left_ms_of why_full is_owned token_of hold take
--- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED
+-- luacheck: read globals space now_us quarantine_ms note_on set_note drop_note left_ms_of why_full is_owned token_of hold take
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED LATE_US
 -- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
 --
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
@@ -32,6 +32,7 @@ function acquire(name, owner, proposal, stripe, ttl, ticket)
       return REFUSED, 'it has run out of tokens for this name'
     end
     if is_owned(held, owner) then
+      if token_of(held) <= space.tokens.sealed then return REFUSED, SEALED end
       -- A waiter counts its lease from this request, so the lock must last a full TTL from now.
       if ticket then hold(lock, held, ttl, end_us) end
       return GRANTED, token_of(held)
@@ -46,6 +47,8 @@ end
 -- Deletes the owner's lock and grace lock, and grants the lock to the first waiter.
 function release(name, owner)
   local lock = space.lock .. name
+  -- A page that is on its way must not bring the lock back.
+  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + LATE_US) end
   local is_own_grace = note_on(space.graces, lock) == owner
   if is_own_grace then drop_note(space.graces, lock) end
   local held, end_us = note_on(space.locks, lock)

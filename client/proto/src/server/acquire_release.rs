@@ -2,6 +2,7 @@
 
 use super::batch::{Batch, Target};
 use super::locks::LockState;
+use crate::membership::page::LATE_MS;
 use crate::wire::operation::Reply;
 
 impl Batch<'_> {
@@ -39,6 +40,9 @@ impl Batch<'_> {
                 self.take(target, proposal, ttl_ms).map_or_else(refusal, |fence| Reply::Granted { fence })
             }
             LockState::Own(held) => {
+                if let Err(refusal) = self.check_unsealed(held) {
+                    return refusal;
+                }
                 // A waiter counts its lease from this request, so the lock must last a full TTL from now.
                 if ticket.is_some() {
                     self.hold(target, held, ttl_ms);
@@ -51,6 +55,11 @@ impl Batch<'_> {
     }
 
     pub(super) fn release(&mut self, target: &Target) -> Reply {
+        // A page that is on its way must not bring the lock back.
+        if self.now_us <= self.admission.copying_until_us {
+            let end_us = self.end_us(LATE_MS);
+            self.admission.votes.released.set(&target.owner.to_string(), (), end_us);
+        }
         let own_grace = matches!(self.grace_of(target), LockState::Own(_));
         if own_grace {
             self.admission.votes.graces.remove(&target.lock);

@@ -1,9 +1,10 @@
 -- luacheck: globals functions LENGTHS run_operation at begin begin_votes is_plain is_restricted space now_us quarantine_ms trouble
 -- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
--- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED unless_revoked acquire release extend restore_or_claim advance_token
--- luacheck: read globals INSPECTION_US counts_evictions grace validate keep_place last_start record_start
+-- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED as_holder unless_revoked acquire release extend
+-- luacheck: read globals restore_or_claim advance_token INSPECTION_US counts_evictions grace validate keep_place
+-- luacheck: read globals last_start record_start admit_old_batch
 --
--- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be.
+-- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be, with a + after it.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
 --   w NAME OWNER PROPOSAL STRIPE TTL          acquire or wait; the proposal is the ticket
 --   q NAME OWNER PROPOSAL STRIPE TTL TICKET   acquire or wait
@@ -21,8 +22,8 @@
 local operations = {
   a = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl) end,
   w = function(name, owner, proposal, stripe, ttl) return acquire(name, owner, proposal, stripe, ttl, proposal) end,
-  q = acquire, k = keep_place, e = unless_revoked(extend), h = unless_revoked(restore_or_claim), r = advance_token,
-  s = unless_revoked(grace), v = validate, x = release, m = last_start, t = record_start,
+  q = acquire, k = keep_place, e = unless_revoked(as_holder(extend)), h = unless_revoked(as_holder(restore_or_claim)), r = advance_token,
+  s = unless_revoked(as_holder(grace)), v = validate, x = release, m = last_start, t = as_holder(record_start),
 }
 -- The number of arguments of each operation, including its letter.
 LENGTHS = {a = 6, w = 6, q = 7, k = 3, e = 6, h = 6, r = 5, s = 4, v = 3, x = 3, m = 4, t = 4}
@@ -71,12 +72,13 @@ end
 function begin_votes(name, voter)
   local reason = begin(name)
   if reason then return reason end
-  if voter ~= space.voter then return 'it does not vote as this member of this set' end
+  if voter ~= space.marked and voter ~= space.voter then return 'it does not vote as this member of this set' end
   is_restricted = not may_lock_all(space)
   space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
   trouble = replication and not space.failovers and replication
   local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
-  is_plain = is_calm and not is_restricted
+  trouble = voter == space.voter and admit_old_batch() or trouble
+  is_plain = is_calm and not is_restricted and not trouble
   space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end
 

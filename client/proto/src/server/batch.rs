@@ -119,15 +119,19 @@ impl<'a> Batch<'a> {
                 Ok(self.acquire(&target, ttl_ms, proposal, Some(ticket)))
             }
             Action::KeepPlace => Ok(self.keep_place(&target)),
-            Action::Extend { ttl_ms, fence } => self.extend(&target, ttl_ms, fence),
-            Action::Restore { ttl_ms, fence } => {
-                self.restore(&target, ttl_ms, fence).inspect_err(|_| self.claim(&target, ttl_ms, fence))
+            Action::Extend { ttl_ms, fence } => {
+                self.as_holder(&target, |this| this.extend(&target, ttl_ms, fence))
             }
+            Action::Restore { ttl_ms, fence } => self.as_holder(&target, |this| {
+                this.restore(&target, ttl_ms, fence).inspect_err(|_| this.claim(&target, ttl_ms, fence))
+            }),
             Action::AdvanceToken { fence } => self.advance_token(&target, fence),
-            Action::Grace { ttl_ms } => self.grace(&target, ttl_ms),
+            Action::Grace { ttl_ms } => self.as_holder(&target, |this| this.grace(&target, ttl_ms)),
             Action::Validate => self.validate(&target),
             Action::LastStart { period_ms } => Ok(self.last_start(&target, period_ms)),
-            Action::RecordStart { period_ms } => self.record_start(&target, period_ms),
+            Action::RecordStart { period_ms } => {
+                self.as_holder(&target, |this| this.record_start(&target, period_ms))
+            }
             Action::Release => Ok(self.release(&target)),
         };
         outcome.unwrap_or_else(|refusal| refusal)

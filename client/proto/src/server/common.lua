@@ -20,6 +20,13 @@ local function read_clock()
   return time[1] * 1000000 + time[2]
 end
 
+local drawn = 0
+-- Returns 16 hexadecimal digits that no server has drawn before: INFO includes the server's random run id.
+local function random_id()
+  drawn = drawn + 1
+  return sub(redis.sha1hex(call('INFO') .. format('%.0f %d', now_us, drawn)), 1, 16)
+end
+
 -- Returns a whole number as text. Formatting costs almost as much as a command, so a text that already has this value is used instead.
 local function text_of(number, likely)
   return number == tonumber(likely) and likely or format('%.0f', number)

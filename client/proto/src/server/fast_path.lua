@@ -16,7 +16,7 @@ local ACQUIRE, WAIT, RELEASE, EXTEND = byte('AWXY', 1, 4)
 function space_of(caller)
   local name, voter = match(caller, '^(%S+) (.*)$')
   local of = spaces[name]
-  if not of or of.voter ~= voter then return nil end
+  if not of or of.marked ~= voter then return nil end
   callers[caller] = of
   return of
 end
@@ -26,7 +26,7 @@ function begin_for(caller)
   local of = callers[caller] or space_of(caller)
   if not of then return begin_votes(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
-  if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.voter) end
+  if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.marked) end
   space, now_us, of.voted_us, quarantine_ms, trouble, is_plain, is_restricted = of, time_us, time_us, 0, false, true, false
 end
 
@@ -62,12 +62,14 @@ function extend_fast(arguments, at, ttl, letters, index)
   local locks, revocations, span_us = space.locks, space.revocations, space.spans[ttl]
   if not (span_us and is_plain) then return 0 end
   local is_spread, has_revocations, later_us, count = locks.is_spread, revocations.len > 0, now_us + span_us, 0
+  local graces = space.graces.len > 0 and space.graces
   local texts, ends = locks.texts[1], locks.ends[1]
   repeat
     local lock, holder = arguments[at], arguments[at + 1]
     if is_spread then texts, ends = shard_of(locks, lock) end
     local end_us = ends[lock]
-    if texts[lock] ~= holder or end_us < now_us or has_revocations and note_on(revocations, sub(holder, 1, 32)) then break end
+    if texts[lock] ~= holder or end_us < now_us or has_revocations and note_on(revocations, sub(holder, 1, 32))
+      or graces and note_on(graces, lock) then break end
     if later_us > end_us then ends[lock] = later_us end
     at, count = at + 3, count + 1
   until byte(letters, index + count) ~= EXTEND
@@ -76,7 +78,7 @@ function extend_fast(arguments, at, ttl, letters, index)
 end
 
 function release_fast(of, arguments, at, letters, index)
-  if now_us < of.keys_until_us then return 0 end
+  if now_us < of.keys_until_us or now_us <= of.copying_until_us then return 0 end
   local locks, has_others, count, key_bytes = of.locks, of.queued_len + of.graces.len > 0, 0, 0
   local is_spread, texts, ends = locks.is_spread, locks.texts[1], locks.ends[1]
   repeat

@@ -6,7 +6,7 @@
 --
 --   lh_ready   reports whether this server may vote, for health checks and operators
 --   lh_new     declares that this server has never voted, so that it need not wait
---   lh_join    joins this server to a set, and handles other membership requests (join.lua)
+--   lh_join    joins this server to a set, and handles other membership requests, such as catching up (join.lua)
 --   lh_look    gives the same reply if that changes nothing, so that it can be sent before a login has succeeded (join.lua)
 --   lh_run     runs a batch of operations on locks (batch.lua)
 --   lh_run_oom the same while the server is out of memory
@@ -23,6 +23,7 @@
 --   lh:member         this server's admission record, see record.lua. Expires after 100,000 years
 --   lh:fence:max      the largest token, to within a second: see tokens.lua. Never expires
 --   lh:started:NAME   the owner that last started the scheduled job, and then that job's period. Expires when the job may start again
+--   lh:run:NAME       that job's last run, for operators. Expires
 --   lh:client:CLIENT  a client's host, process id and application, for operators. Expires
 --   lh:wake:CLIENT    a channel that notifies a waiter when it is granted a lock, or reaches the front of a queue
 -- In a cluster, each member is a space of its own, whose namespace ends with a hash tag: lh:{42}@0.

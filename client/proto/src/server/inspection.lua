@@ -55,11 +55,14 @@ function count_eavesdroppers(of)
   return type(heard) == 'number' and heard or 0
 end
 
+local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us', 'inherited_until_us', 'copying_until_us',
+  'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
+
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)
-  of.quarantine_until_us = max(0, of.quarantine_until_us - step_us)
-  of.voted_us, of.keys_until_us = of.voted_us - step_us, max(0, of.keys_until_us - step_us)
-  of.inherited_until_us = max(0, of.inherited_until_us - step_us)
+  for _, field in ipairs(DEADLINES) do of[field] = max(0, of[field] - step_us) end
+  for at, until_us in ipairs(of.roster and of.roster.outlasted_us or {}) do of.roster.outlasted_us[at] = max(0, until_us - step_us) end
+  if of.lack then of.lack.turn_us = of.lack.turn_us - step_us end
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -129,6 +132,7 @@ local function sweep(of, share)
   local latest_us = now_us + TTL_MS_MAX * 1000
   sweep_notes(of.locks, share, latest_us)
   sweep_notes(of.graces, share, latest_us)
+  sweep_notes(of.released, share, latest_us)
   sweep_notes(of.revocations, share, math.huge)
   sweep_notes(of.jobs, share, math.huge)
   fold_counters(of.tokens)

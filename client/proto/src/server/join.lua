@@ -3,19 +3,26 @@
 --                                              `used` it has known a set here, so a blank server cannot be declared new
 --   accept SET ID TTL MEMBERS FROM             join a new set, and leave the current one if FROM names it. A first set starts a
 --                                              quarantine, unless the server was declared new
---   return NOW SET ID TTL MEMBERS FROM [MS]    become this member again after a loss of data; starts a quarantine. MS is the longest
---                                              quarantine of the members that have this record, if they are a majority
+--   return NOW SET ID TTL MEMBERS FROM [MS [REPLACED]]
+--                                              become this member again after a loss of data; starts a quarantine. MS is the longest
+--                                              quarantine of the members that have this record, or - if they are no majority
 --   start SET MS                               start voting after a quarantine, because every member has accepted. In a first set, MS is the
 --                                              longest quarantine that any member reports; otherwise, the longest TTL of the set and
 --                                              of those in FROM
 --   abandon SET                                leave a first set that has not started, because another member lost its data
 --   distrust SET                               go into quarantine, because the clock is off
---   introduce SET ID PROCESS ADDRESS ...       record which processes vote as other members of this set: see peers.lua
---   hold PROCESS MS                            do not vote for MS, because others may still count this member's previous process
+--   introduce SET ID PROCESS ADDRESS ...       these two are for the clients of 0.2.0: see old_clients.lua
+--   hold PROCESS MS
+--   locate ID PROCESS ADDRESS                  note a further address of another member
+--   replace SET ID GENERATION ADDRESS          give a member's place to a server at this address. That member itself leaves the set
 --   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
 --                                              or from an earlier set; starts a quarantine
---   propose EPOCH ENTRY ...                    accept a roster, in a set for failovers: see roster.lua
---   confirm PROCESS EPOCH [MS]                 vote after a quarantine, because every member has accepted this roster
+--   propose EPOCH ENTRY ...                    accept a roster: see roster.lua
+--   confirm PROCESS EPOCH [MS [MS HEARD]]      vote after a quarantine, because the other members have accepted this process
+--   turn                                       ask for the turn to carry pages to this process: see catch_up.lua
+--   read CURSOR                                add a page to the reply: see pages.lua
+--   write ...                                  copy another member's page
+--   loaded PROCESS                             an operator has brought the keys of all jobs into this process's memory
 --   new                                        an operator declares that this server has never voted, so that it need not wait
 --   withdraw                                   take that declaration back, unless this server has started in a set since
 --   forget                                     leave the set; starts a quarantine
@@ -25,7 +32,8 @@
 -- roster, 1 if the quarantine is only a precaution and otherwise 0, ms until its member's votes have ended or -1, 1 if this process
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
--- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock}.
+-- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock,
+-- replaced, barred processes, what it lacks}, followed by the fields of any page.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
 
@@ -33,6 +41,10 @@ local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
+end
+
+local function check_address(address)
+  if not match(address or '', '^[%w.:/%%_%[%]-]+$') then error({err = 'ERR expected an address'}) end
 end
 
 -- Call this before a server gives up its record. Its set's TTL limits only the votes in that set. A move that has not ended, and an
@@ -57,16 +69,17 @@ local function doubt_address()
   if not space.is_declared then take_precaution(QUARANTINE_MS_MAX, 'it has no record of earlier votes') end
 end
 
-local function read_set(started, set, id, ttl, members, from)
+local function read_set(started, set, id, ttl, members, from, replaced)
   local ttl_ms = tonumber(ttl)
   local is_valid = is_id(set) and is_id(id) and ttl_ms and ttl_ms >= 1 and ttl_ms <= TTL_MS_MAX
-    and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$')
+    and match(members or '', '^%S+$') and match(from or '', '^[%x,-]+$') and match(replaced or '-', '^[%x:,-]+$')
   if not is_valid then error({err = 'ERR expected SET ID TTL MEMBERS FROM'}) end
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
-  space.peers, space.roster, space.is_founder, space.inherited_until_us = {}, nil, started == '0', 0
+  space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  if is_for_failovers(members) then space.process = random_id() end
+  space.process, space.barred, space.is_successor, space.lack = draw_process(), '', started == '1', nil
+  start_roster()
 end
 
 local function leave_set(reason)
@@ -76,7 +89,7 @@ local function leave_set(reason)
     space.is_declared = false
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
-  space.peers, space.roster, space.inherited_until_us = {}, nil, 0
+  space.peers, space.replaced, space.roster, space.lack, space.inherited_until_us = {}, '-', nil, nil, 0
   write_record()
 end
 
@@ -115,18 +128,19 @@ local requests = {
     write_record()
   end,
 
-  ['return'] = function(now, set, id, ttl, members, from, wait)
+  ['return'] = function(now, set, id, ttl, members, from, wait, replaced)
     if space.id ~= now or space.set ~= '-' then return end
-    read_set('1', set, id, ttl, members, from)
+    read_set('1', set, id, ttl, members, from, replaced)
+    begin_copying()
     -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
     local wait_ms = tonumber(wait or '')
-    if wait_ms and space.is_unknown then space.quarantine_until_us = 0 end
+    if wait_ms and space.is_unknown then end_quarantine() end
     if not is_for_failovers(members) then
       -- Its forgotten votes end within the set's TTL, or with the others' quarantines if they were for an earlier set.
-      start_quarantine(space, space.ttl_ms, 'it lost its data')
+      wait_for_memory(quarantine_for_ms(space.ttl_ms), 'it lost its data')
       -- Without their time, the long wait begins here, for the reason of doubt_address.
       wait_ms = wait_ms or space.is_declared and 0 or QUARANTINE_MS_MAX
-      hold_votes(space, min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
+      wait_for_memory(min(wait_ms, QUARANTINE_MS_MAX), 'it lost its data')
     end
     space.is_unknown = false
     write_record()
@@ -142,6 +156,7 @@ local requests = {
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
+    start_roster()
     write_record()
   end,
 
@@ -159,18 +174,34 @@ local requests = {
     local processes = {...}
     for at = 1, #processes, 3 do
       local id, process, address = processes[at], processes[at + 1], processes[at + 2]
-      if not (is_id(id) and is_id(process) and match(address or '', '^[%w.:/%%_%[%]-]+$')) then
-        error({err = 'ERR expected SET ID PROCESS ADDRESS ...'})
-      end
-      -- Ignore ids that are not members: they would fill up the record.
-      if id ~= space.id and find(space.members, id .. '@', 1, true) then introduce(id, process, address) end
+      if not (is_id(id) and is_id(process)) then error({err = 'ERR expected SET ID PROCESS ADDRESS ...'}) end
+      check_address(address)
+      introduce(id, process, address)
     end
     write_record()
   end,
 
   hold = function(process, quarantine)
     if space.process ~= process or space.set == '-' then return end
-    hold_votes(space, min(tonumber(quarantine), QUARANTINE_MS_MAX), 'another server had its place, and may still vote')
+    hold_for_old_client(min(tonumber(quarantine), QUARANTINE_MS_MAX))
+    write_record()
+  end,
+
+  locate = function(id, process, address)
+    check_address(address)
+    locate(id, process, address)
+    write_record()
+  end,
+
+  replace = function(set, id, generation, address)
+    check_address(address)
+    if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
+    local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
+    local steps = tonumber(generation) - generation_of(id)
+    if not earlier or steps < 0 or steps == 0 and earlier == address then return end
+    if id == space.id then return leave_set('an operator has given its place to another server') end
+    readdress(id, tonumber(generation), address)
+    vacate(id)
     write_record()
   end,
 
@@ -180,13 +211,22 @@ local requests = {
 
   propose = propose,
   confirm = confirm,
+  turn = take_turn,
+  read = function(cursor) return read_page(tonumber(match(cursor or '', '^%d+$') or error({err = 'ERR expected CURSOR'}))) end,
+  write = write_page,
+
+  -- Library 16 had the records of jobs only in keys. A record that has found no room still is.
+  loaded = function(process)
+    if space.process == process and space.uncopied_until_us <= now_us then space.uncopied_job_us = 0 end
+  end,
 
   -- The data keeps no declaration, because old data may come back. It ends no quarantine for which there is a record of earlier votes.
   new = function()
     if space.is_promoted or space.is_recalled then return end
     space.is_declared = space.started == '0'
     if not space.is_unknown or has_voted[space.name] then return end
-    space.quarantine_until_us, space.is_unknown = 0, false
+    end_quarantine()
+    space.is_unknown = false
     if space.voter then
       space.view = space.view + 1 -- so that clients that wait for the quarantine look again
       write_record()
@@ -204,11 +244,11 @@ local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(true), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(old_peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > space.quarantine_until_us and 'keys were evicted or deleted' or space.quarantine_reason,
-    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0}
+    other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
+    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred, lack_text()}
 end
 
 local function join(arguments)
@@ -217,8 +257,12 @@ local function join(arguments)
   settle(arguments[1])
   local request = requests[arguments[2]] or error({err = 'ERR unknown request'})
   if request ~= requests.look then check_write(space.member) end
-  request(unpack(arguments, 3))
-  return describe(exact_us)
+  -- A page has too many fields for `unpack`.
+  local page
+  if request == write_page then write_page(arguments) else page = request(unpack(arguments, 3)) end
+  local reply = describe(exact_us)
+  for _, field in ipairs(page or {}) do reply[#reply + 1] = field end
+  return reply
 end
 
 -- lh_look SPACE PROTOCOL: returns the same as `lh_join SPACE look`, or 0 if this server has no set, or would have to write its record.

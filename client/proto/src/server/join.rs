@@ -3,12 +3,9 @@
 use super::inspection::LibraryMemory;
 use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
-use super::record::{AdmissionRecord, QUARANTINE_MS_MAX};
+use super::record::{AdmissionRecord, QUARANTINE_MS_MAX, quarantine_for_ms};
 use crate::Space;
-use crate::membership::join::{
-    JoinReply, JoinRequest, Loss, MemberId, OTHER_SETS_MAX, ProcessId, Quarantine,
-};
-use crate::membership::roster::AcceptedRoster;
+use crate::membership::join::{JoinReply, JoinRequest, Loss, MemberId, OTHER_SETS_MAX, Quarantine};
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
 
@@ -16,10 +13,9 @@ impl AdmissionRecord {
     /// Starts the longest quarantine if a server gives up a record whose TTL may not limit its earlier votes.
     fn doubt_record(&mut self, now_us: u64) {
         let Some(record) = &self.set else { return };
-        let is_confirmed = self.roster.as_ref().is_some_and(|(accepted, _)| accepted.is_confirmed);
         let reason = match self.voter {
             None if !record.from.is_empty() => "its move to another set was interrupted",
-            Some(_) if record.failovers && !is_confirmed => {
+            Some(_) if record.failovers && !self.is_confirmed() => {
                 "it is a new primary, and may have missed a later set"
             }
             _ => return,
@@ -56,30 +52,18 @@ impl AdmissionRecord {
 
 impl LibraryMemory {
     /// Handles a membership request. A request that does not apply to this endpoint changes nothing.
-    pub(super) fn join(
-        &mut self,
-        keys: &mut Keyspace,
-        space: &Space,
-        request: &JoinRequest,
-        now_us: u64,
-    ) -> JoinReply {
-        let blank = match request {
+    pub(super) fn join(&mut self, keys: &mut Keyspace, space: &Space, request: &JoinRequest, now_us: u64) {
+        let drawn = match request {
             JoinRequest::Forget
             | JoinRequest::Abandon { .. }
             | JoinRequest::Leave { .. }
-            | JoinRequest::Withdraw => self.random_id(),
-            _ => MemberId::new(0),
+            | JoinRequest::Replace { .. }
+            | JoinRequest::Withdraw
+            | JoinRequest::Accept { .. }
+            | JoinRequest::Return { .. } => self.random_bits(),
+            _ => 0,
         };
-        let successor = match request {
-            JoinRequest::Accept { record, .. } | JoinRequest::Return { record, .. } if record.failovers => {
-                Some(ProcessId::new(self.random_bits()))
-            }
-            _ => None,
-        };
-        let (trouble, has_voted) = (self.trouble, self.voted.contains(space));
-        let others =
-            self.spaces.iter().filter(|(other, admission)| *other != space && admission.voter.is_some());
-        let other_sets = Vec::from_iter(others.map(|(other, _)| other.clone()).take(OTHER_SETS_MAX));
+        let (blank, has_voted) = (MemberId::new(drawn), self.voted.contains(space));
         let admission = self.admission(space);
         let set = admission.set.as_ref().map(|record| record.set);
         match request {
@@ -87,7 +71,7 @@ impl LibraryMemory {
                 let may_leave = set.is_none_or(|set| record.from.contains(&set));
                 if admission.id == *id && set != Some(record.set) && may_leave {
                     admission.doubt_record(now_us);
-                    admission.enter(record, successor, true);
+                    admission.enter(record, drawn, true);
                     admission.voter = None;
                     if record.from.is_empty() {
                         admission.doubt_address(now_us);
@@ -97,17 +81,18 @@ impl LibraryMemory {
             }
             JoinRequest::Return { now, id, record, wait_ms } if admission.id == *now && set.is_none() => {
                 admission.id = *id;
-                admission.enter(record, successor, false);
+                admission.enter(record, drawn, false);
                 if admission.is_unknown && wait_ms.is_some() {
-                    admission.quarantine_until_us = 0;
+                    admission.set_quarantined_until_us(0);
                 }
+                admission.begin_copying(now_us);
                 // In a set for failovers, it waits when it is confirmed.
                 if !record.failovers {
                     let reason = "it lost its data";
-                    admission.start_quarantine(now_us, record.ttl_ms, reason);
+                    admission.wait_for_memory(now_us, quarantine_for_ms(record.ttl_ms), reason);
                     let wait_ms =
                         wait_ms.unwrap_or(if admission.is_declared { 0 } else { QUARANTINE_MS_MAX });
-                    admission.hold_votes(now_us, wait_ms.min(QUARANTINE_MS_MAX), reason);
+                    admission.wait_for_memory(now_us, wait_ms.min(QUARANTINE_MS_MAX), reason);
                 }
                 admission.is_unknown = false;
                 admission.start(keys, space, now_us);
@@ -131,22 +116,27 @@ impl LibraryMemory {
             JoinRequest::Abandon { set: left } if admission.may_abandon(*left) => {
                 admission.leave(keys, space, now_us, blank);
             }
-            JoinRequest::Introduce { set: introduced, processes } if set == Some(*introduced) => {
-                let voted_us = admission.voted_us;
-                let ttl_ms = admission.ttl_ms();
-                for introduction in processes {
-                    if admission.id != introduction.id && admission.has_member(introduction.id) {
-                        admission.peers.introduce(introduction, voted_us, ttl_ms, now_us);
-                    }
-                }
+            JoinRequest::Locate { id, process, address } => {
+                admission.locate(*id, *process, address);
                 admission.write(keys, space, now_us);
             }
-            JoinRequest::Hold { process, quarantine_ms }
-                if admission.process == *process && set.is_some() =>
+            JoinRequest::Replace { set: changed, member, generation }
+                if set == Some(*changed) && admission.voter.is_some() =>
             {
-                let reason = "another server had its place, and may still vote";
-                admission.hold_votes(now_us, u64::from(*quarantine_ms).min(QUARANTINE_MS_MAX), reason);
-                admission.write(keys, space, now_us);
+                let is_changed =
+                    admission.set.as_mut().is_some_and(|record| record.replace(member, *generation));
+                if is_changed && member.id == admission.id {
+                    admission.outlast_set(now_us, "an operator has given its place to another server");
+                    admission.leave(keys, space, now_us, blank);
+                } else if is_changed {
+                    admission.vacate(member.id, now_us);
+                    admission.write(keys, space, now_us);
+                }
+            }
+            JoinRequest::Loaded { process }
+                if admission.process == *process && admission.uncopied_until_us <= now_us =>
+            {
+                admission.uncopied_job_us = 0;
             }
             JoinRequest::Leave { process } if admission.process == *process && set.is_some() => {
                 admission.outlast_set(now_us, "it had the data of another member, or of an earlier set");
@@ -160,8 +150,8 @@ impl LibraryMemory {
                 admission.take_roster(roster, now_us);
                 admission.write(keys, space, now_us);
             }
-            JoinRequest::Confirm { process, epoch, wait_ms } if admission.process == *process => {
-                admission.confirm(*epoch, *wait_ms, now_us);
+            JoinRequest::Confirm(confirmation) if admission.process == confirmation.process => {
+                admission.confirm(confirmation, now_us);
             }
             JoinRequest::Recall if set.is_none() => {
                 if std::mem::take(&mut admission.is_declared) {
@@ -172,9 +162,9 @@ impl LibraryMemory {
             JoinRequest::DeclareNew if !admission.is_promoted && !admission.is_recalled => {
                 admission.is_declared = admission.voter.is_none();
                 if !has_voted && std::mem::take(&mut admission.is_unknown) {
-                    admission.quarantine_until_us = 0;
+                    admission.set_quarantined_until_us(0);
                     if admission.voter.is_some() {
-                        admission.peers.change_view();
+                        admission.view += 1;
                         admission.write(keys, space, now_us);
                     }
                 }
@@ -193,6 +183,14 @@ impl LibraryMemory {
             }
             _ => {}
         }
+    }
+
+    /// The reply to a membership request, whose caller may have got the turn to carry pages.
+    pub(super) fn describe(&self, space: &Space, has_turn: bool, now_us: u64) -> JoinReply {
+        let (admission, trouble, has_voted) = (&self.spaces[space], self.trouble, self.voted.contains(space));
+        let others =
+            self.spaces.iter().filter(|(other, admission)| *other != space && admission.voter.is_some());
+        let other_sets = Vec::from_iter(others.map(|(other, _)| other.clone()).take(OTHER_SETS_MAX));
         let left_ms = admission.quarantine_left_ms(now_us);
         let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
         JoinReply {
@@ -204,12 +202,12 @@ impl LibraryMemory {
             quarantine: (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution }),
             trouble: trouble.map(library_texts::trouble),
             process: admission.process,
-            peers: admission.peers.list(now_us),
-            roster: admission.roster.clone().map(|(accepted, at_us)| {
-                let age_ms = now_us.saturating_sub(at_us) / 1_000;
-                let votes_left_ms = accepted.is_confirmed.then(|| admission.votes_left_ms(now_us));
-                Box::new(AcceptedRoster { age_ms, votes_left_ms, ..accepted })
-            }),
+            peers: admission.peers.list(),
+            roster: (admission.roster.as_ref())
+                .map(|own| Box::new(own.accepted(now_us, admission.votes_left_ms(now_us)))),
+            barred: admission.barred.clone(),
+            lack: admission.lack.as_ref().map(|lack| lack.lack(has_turn, now_us)),
+            page: None,
             has_voted: has_voted || admission.is_promoted || admission.is_recalled,
             is_declared: admission.is_declared,
             is_promoted: admission.is_promoted,
@@ -218,7 +216,7 @@ impl LibraryMemory {
             is_inherited: admission.voted_us < admission.inherited_until_us,
             other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
             last_loss: Some(Loss {
-                reason: if admission.lost_job_us > admission.quarantine_until_us {
+                reason: if admission.lost_job_us > admission.doubt_until_us() {
                     "keys were evicted or deleted"
                 } else {
                     admission.quarantine_reason

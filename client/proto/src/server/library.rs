@@ -3,8 +3,8 @@
 //! A client with a newer library replaces the server's in one transaction, in which the old library passes its memory
 //! on. No client downgrades the library, so a new version must keep all operations that the last release calls.
 //!
-//! A client that may not load libraries uses the one on the server, if that has version 16 or later. The memory of an
-//! older library is incomplete, so its successor takes none of it, and begins with a quarantine. A client tells its
+//! A client that may not load libraries needs version 17 or later on the server. The memory of a
+//! library before 16 is incomplete, so its successor takes none of it, and begins with a quarantine. A client tells its
 //! own library's version when it joins, so that a later library can refuse older clients.
 
 /// A file as a block, after the names that it shares with later files. The file assigns those without `local`. Its other
@@ -27,7 +27,8 @@ pub const LIBRARY: &str = concat!(
     "\n-- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.\n",
     "local function make_library()\n",
     include_str!("common.lua"),
-    block!("peers.lua": read_peers, peers_text, introduce),
+    block!("addresses.lua":
+        NOBODY, member_ids, read_peers, peers_text, add_address, generation_of, draw_process, readdress),
     block!("notes.lua":
         vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share,
         sweep_notes, page_of),
@@ -35,14 +36,20 @@ pub const LIBRARY: &str = concat!(
         has_room_for_jobs, collect_garbage),
     block!("record.lua":
         QUARANTINE_MS_MIN, QUARANTINE_MS_MAX, PROMOTED, EVICTED, FAILOVERS, is_for_failovers, spaces, callers,
-        has_voted, promotion_id, new_space, forget_spaces, read_record, random_id, clock_by_record, write_record,
-        hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms),
+        has_voted, promotion_id, new_space, forget_spaces, read_record, clock_by_record, write_record,
+        hold_votes, outlasting_ms, start_quarantine, handle_loss, quarantine_left_ms, quarantine_for_ms,
+        wait_for_memory, wait_with_others, end_quarantine),
     block!("waiters.lua":
         client_of, close_queue, queue_of, open_queue, count_waiters, rank_of, add_waiter, remove_waiter,
         sweep_queues),
     block!("tokens.lua":
         PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark,
-        fold_counters),
+        fold_counters, seal_tokens, raise_floor),
+    block!("entries.lua":
+        NO_ENTRY, ALL_HEARD, LAST_CURSOR, LATE_US, process_of, place_of_member, bar, is_barred, begin_copying,
+        new_roster, start_roster, outlast, set_entry),
+    block!("old_clients.lua":
+        old_peer_text, tell_old_clients, introduce, hold_for_old_client, admit_old_batch, shut_out_old_clients),
     block!("inspection.lua":
         inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions,
         counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, reason_of, check_write,
@@ -51,8 +58,8 @@ pub const LIBRARY: &str = concat!(
     block!("old_keys.lua": old_key, adopt_keys, adopt_expected, adopt_counters),
     block!("settle.lua": is_settled, settle),
     block!("locks.lua":
-        GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, is_owned,
-        token_of, hold, take, yes, unless_revoked, extend, restore, advance_token, grace, validate),
+        GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, SEVERAL,
+        SEALED, is_owned, token_of, hold, take, yes, as_holder, unless_revoked, extend, restore, advance_token, grace, validate),
     block!("queue.lua":
         restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue),
     block!("acquire_release.lua": acquire, release),
@@ -65,7 +72,9 @@ pub const LIBRARY: &str = concat!(
     block!("fast_batch.lua"),
     block!("write.lua"),
     block!("carry.lua"),
-    block!("roster.lua": propose, votes_left_ms, confirm, roster_text),
+    block!("roster.lua": propose, vacate, locate, votes_left_ms, confirm, roster_text),
+    block!("pages.lua": read_page),
+    block!("catch_up.lua": take_turn, write_page, lack_text),
     block!("join.lua"),
     block!("show.lua"),
     block!("upgrade.lua"),
@@ -79,8 +88,8 @@ pub const LIBRARY: &str = concat!(
 /// when it joins, so that a later library can refuse clients that are too old.
 pub const LIBRARY_VERSION: u32 = 17;
 
-/// The oldest version with which a client votes, if it may not replace it. `upgrade.lua` has the same number.
-pub const LIBRARY_VERSION_MIN: u32 = 16;
+/// The oldest version with which a client votes, if it may not replace it.
+pub const LIBRARY_VERSION_MIN: u32 = 17;
 
 /// A function library, as a client loads it. Tests of upgrades have others than the current one.
 #[derive(Clone, Copy, Debug)]

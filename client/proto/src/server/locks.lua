@@ -1,14 +1,20 @@
--- luacheck: globals GRANTED RELEASED HELD MISSING SUPERSEDED QUARANTINED TTL_TOO_LONG REFUSED WAITING has_voted space
--- luacheck: globals is_owned token_of hold take yes unless_revoked extend restore advance_token grace validate
+-- luacheck: globals GRANTED RELEASED HELD MISSING SUPERSEDED QUARANTINED TTL_TOO_LONG REFUSED WAITING SEVERAL SEALED has_voted space
+-- luacheck: globals is_owned token_of hold take yes as_holder unless_revoked extend restore advance_token grace validate
 -- luacheck: read globals find sub byte format min max now_us quarantine_ms note_on set_note left_ms_of
 -- luacheck: read globals PROPOSAL_SLACK_US TOKEN_END drawn_from raise_counter
 --
 -- Operations on a lock. Each returns a code and a value, and runs completely or not at all. A lock is a note with the text OWNER:TOKEN,
 -- and a grace lock one with the text OWNER. Both have the key NAMESPACE:lock:NAME, which the fast path gets from its caller.
+--
+-- Copies from other members may give the two different owners. Either may hold the lease, so the name is disputed until one has gone.
 
 -- Reply codes.
 GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING = 1, 2, 3, 4, 6, 7, 8, 9, 10
 
+SEVERAL = '00000000000000000000000000000000' -- the owner of a grace lock that stands for the copies of several
+-- The refusal to settle the token of a lock that is a copy, or that a new process may have copied. That process would miss the token.
+SEALED = 'a member has got a new process since this lock was set'
+local DISPUTED = 'it has copied the lock of another owner from another member'
 local COLON = 58
 
 function is_owned(held, owner)
@@ -41,6 +47,19 @@ end
 function yes(token)
   if quarantine_ms > 0 then return QUARANTINED, quarantine_ms end
   return GRANTED, token
+end
+
+-- Refuses a holder's operation while the name is disputed. HELD would end the lease, so it needs proof that the caller's lock is not
+-- among those that are still to be copied.
+function as_holder(operation)
+  return function(name, ...)
+    local graced = note_on(space.graces, space.lock .. name)
+    local held = graced and note_on(space.locks, space.lock .. name)
+    if graced == SEVERAL or held and not is_owned(held, graced) then return REFUSED, DISPUTED end
+    local code, value = operation(name, ...)
+    if code == HELD and quarantine_ms > 0 and space.has_copies then return QUARANTINED, quarantine_ms end
+    return code, value
+  end
 end
 
 -- Refuses the operation if an operator has revoked the owner's lease. The lock stays until it expires or is released, so exclusion holds.
@@ -83,6 +102,7 @@ function advance_token(name, owner, token, stripe)
   if not held then return MISSING, 0 end
   if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
   if token_of(held) > tonumber(token) then return SUPERSEDED, 0 end -- the lock expired and was acquired again
+  if token_of(held) <= space.tokens.sealed then return REFUSED, SEALED end
   raise_counter(tonumber(stripe), tonumber(token))
   set_note(space.locks, lock, owner .. ':' .. token, end_us)
   return yes(tonumber(token))
@@ -106,8 +126,8 @@ function validate(name, owner)
   local lock = space.lock .. name
   local held, end_us = note_on(space.locks, lock)
   if held and is_owned(held, owner) then return yes(token_of(held)) end
-  if not held then held, end_us = note_on(space.graces, lock) end
-  if not held then return MISSING, 0 end
-  if held == owner then return yes(0) end
-  return HELD, left_ms_of(end_us)
+  local graced, grace_us = note_on(space.graces, lock)
+  if graced == owner then return yes(0) end
+  if not (held or graced) then return MISSING, 0 end
+  return HELD, left_ms_of(end_us or grace_us)
 end

@@ -2,8 +2,13 @@
 
 use super::batch::{Batch, Target};
 use super::tokens::{PROPOSAL_SLACK_US, TOKEN_END};
-use crate::FencingToken;
 use crate::wire::operation::Reply;
+use crate::{FencingToken, OwnerId};
+
+/// The owner of a grace lock that stands for the copies of several.
+pub(super) const SEVERAL: OwnerId = OwnerId::new(0);
+const SEALED: &str = "a member has got a new process since this lock was set";
+const DISPUTED: &str = "it has copied the lock of another owner from another member";
 
 /// Who holds a lock or a grace lock.
 pub(super) enum LockState<Own> {
@@ -40,6 +45,40 @@ impl<Own> LockState<Own> {
 
 /// An operation that returns `Err` has changed nothing. Both are its reply.
 impl Batch<'_> {
+    /// Runs a holder's operation, unless copies dispute the name.
+    pub(super) fn as_holder(
+        &mut self,
+        target: &Target,
+        operation: impl FnOnce(&mut Self) -> Result<Reply, Reply>,
+    ) -> Result<Reply, Reply> {
+        let votes = &self.admission.votes;
+        if let Some((&graced, _)) = votes.graces.get(&target.lock, self.now_us)
+            && (graced == SEVERAL
+                || votes
+                    .locks
+                    .get(&target.lock, self.now_us)
+                    .is_some_and(|((holder, _), _)| *holder != graced))
+        {
+            return Err(Reply::Refused(DISPUTED.into()));
+        }
+        match operation(self) {
+            // That would end the lease, whose own lock may be among those that are still to be copied.
+            Err(Reply::Held { .. }) if self.quarantine_ms > 0 && self.admission.has_copies => {
+                Err(Reply::Quarantined { left_ms: self.quarantine_ms })
+            }
+            outcome => outcome,
+        }
+    }
+
+    /// Refuses to settle the token of a lock that is a copy, or that a new process may have copied.
+    pub(super) fn check_unsealed(&self, held: Held) -> Result<(), Reply> {
+        if held.fence.get() > self.admission.votes.tokens.sealed {
+            Ok(())
+        } else {
+            Err(Reply::Refused(SEALED.into()))
+        }
+    }
+
     pub(super) fn extend(
         &mut self,
         target: &Target,
@@ -70,6 +109,7 @@ impl Batch<'_> {
         if held.fence > fence {
             return Err(Reply::Superseded);
         }
+        self.check_unsealed(held)?;
         self.raise_counter(target, fence);
         self.admission.votes.locks.set(&target.lock, (target.owner, fence), held.end_us);
         Ok(self.yes(fence))
@@ -87,9 +127,13 @@ impl Batch<'_> {
     }
 
     pub(super) fn validate(&self, target: &Target) -> Result<Reply, Reply> {
-        match self.lock_of(target).own_or_nothing()? {
-            Some(held) => Ok(self.yes(held.fence)),
-            None => self.grace_of(target).own().map(|_| self.yes(FencingToken::new(0))),
+        match (self.lock_of(target), self.grace_of(target)) {
+            (LockState::Own(held), _) => Ok(self.yes(held.fence)),
+            (_, LockState::Own(_)) => Ok(self.yes(FencingToken::new(0))),
+            (LockState::Foreign { left_ms }, _) | (_, LockState::Foreign { left_ms }) => {
+                Err(Reply::Held { left_ms })
+            }
+            (LockState::Nothing, LockState::Nothing) => Err(Reply::Missing),
         }
     }
 

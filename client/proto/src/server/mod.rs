@@ -4,7 +4,7 @@
 //! * [`library`]: the Lua files as one text, and the names that each shares. `head.lua` lists the functions and the keys.
 //! * [`store`]: one endpoint in Rust. `keyspace` stands in for Redis itself, and `votes` for some fields of a space.
 //! * Every other module is the twin of the Lua file with its name. `head.lua`, `common.lua`, `register.lua`,
-//!   `upgrade.lua`, `old_keys.lua` and `fast_*.lua` have none: they load a library, or only save time.
+//!   `upgrade.lua`, `old_*.lua` and `fast_*.lua` have none: they load a library, serve the last release, or only save time.
 //!
 //! # Memory
 //!
@@ -37,11 +37,11 @@
 //! | event | the endpoint |
 //! |---|---|
 //! | backup, `BGSAVE`, `SCRIPT FLUSH`, a newer client's library | keeps voting |
-//! | restart, promotion from replica, `DEBUG RELOAD`, old data by replication, `FUNCTION LOAD REPLACE` by hand, a changed or an older record | goes into quarantine |
+//! | restart, promotion from replica, `DEBUG RELOAD`, old data by replication, `FUNCTION LOAD REPLACE` by hand, a changed or an older record | goes into quarantine. A new process ends it by [catching up](crate::membership::page) |
 //! | an eviction, `DEL` or `FLUSHALL` | keeps voting, and writes the record again. It goes into quarantine if the missing record may have been another process's: in a cluster, or after a change of the replication id |
 //! | its slot migrates to another node of its cluster | goes into quarantine |
 //! | it gets a replica | refuses to vote, unless its set is made for failovers |
-//! | another server starts with a copy of its data | keeps voting; the copy can take over only after the original has stopped |
+//! | another server starts with a copy of its data | keeps voting until the other members have given it up for the copy |
 //! | it was another member's replica | gets its own identity back from the set's record, and goes into quarantine |
 //!
 //! A vote tells only how long a quarantine lasts. So a client that meets a new one looks once more, and its error
@@ -64,9 +64,12 @@
 //! | declaring a server new is a command | a setting | A setting would also skip the quarantine after every later loss of data. |
 
 mod acquire_release;
+mod addresses;
 mod batch;
 mod budget;
 mod carry;
+mod catch_up;
+mod entries;
 mod inspection;
 mod jobs;
 mod join;
@@ -74,7 +77,7 @@ mod keyspace;
 pub mod library;
 mod locks;
 mod notes;
-mod peers;
+mod pages;
 mod queue;
 mod record;
 mod roster;

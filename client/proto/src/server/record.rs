@@ -1,13 +1,14 @@
 //! The admission record of one space, and the state that belongs to it: `record.lua` in Rust.
 
+use super::addresses::Peers;
 use super::budget::Usage;
+use super::catch_up::Copying;
+use super::entries::Entries;
 use super::keyspace::{Keyspace, Value};
-use super::peers::Peers;
 use super::votes::Votes;
 use super::waiters::Queues;
 use crate::Space;
 use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
-use crate::membership::roster::AcceptedRoster;
 use crate::validity::TTL_MS_MAX;
 
 /// If a server forgot its last token, tokens still grow after this time, as long as clocks differ by less
@@ -18,6 +19,11 @@ pub(super) const QUARANTINE_MS_MAX: u64 = outlasting_ms(TTL_MS_MAX as u64);
 /// A wait that outlasts a lease of `ttl_ms`. It adds 1 % for the drift of the holder's clock, and a second.
 pub(super) const fn outlasting_ms(ttl_ms: u64) -> u64 {
     ttl_ms + ttl_ms / 100 + 1_000
+}
+
+/// How long a quarantine lasts that outlasts every lease granted for up to `ttl_ms`.
+pub(super) fn quarantine_for_ms(ttl_ms: u32) -> u64 {
+    outlasting_ms(ttl_ms.into()).max(QUARANTINE_MS_MIN)
 }
 
 /// The reason for the precaution of a server that cannot be declared new.
@@ -36,6 +42,10 @@ pub(super) struct AdmissionRecord {
     pub(super) voter: Option<String>,
     pub(super) quarantine_until_us: u64,
     pub(super) quarantine_reason: &'static str,
+    /// The part of the quarantine that has another cause than lost memory.
+    pub(super) firm_until_us: u64,
+    /// Until then, lost memory may have taken the start of a job.
+    pub(super) doubt_us: u64,
     /// Whether the quarantine is only a precaution, because there is no record of earlier votes. An operator
     /// may declare the server new.
     pub(super) is_unknown: bool,
@@ -59,8 +69,18 @@ pub(super) struct AdmissionRecord {
     /// When the last batch ran, or when this process started.
     pub(super) voted_us: u64,
     pub(super) peers: Peers,
-    /// In a set for failovers: the last roster that this process accepted, and when.
-    pub(super) roster: Option<(AcceptedRoster, u64)>,
+    /// Counts the changes that clients must see before they get another vote.
+    pub(super) view: u64,
+    pub(super) roster: Option<Entries>,
+    /// The processes that never return, the latest first.
+    pub(super) barred: Vec<ProcessId>,
+    /// Whether its member had an earlier process, and this one was never confirmed.
+    pub(super) is_successor: bool,
+    pub(super) lack: Option<Copying>,
+    /// Until then, a page may be on its way.
+    pub(super) copying_until_us: u64,
+    /// Whether it has copied a lock.
+    pub(super) has_copies: bool,
     /// Whether this process accepted the set itself.
     pub(super) is_founder: bool,
     pub(super) votes: Votes,
@@ -77,10 +97,19 @@ pub(super) struct AdmissionRecord {
 impl AdmissionRecord {
     /// Handles a clock that was set back, which must not make a wait longer.
     pub(super) fn set_back(&mut self, step_us: u64) {
-        self.quarantine_until_us = self.quarantine_until_us.saturating_sub(step_us);
-        self.voted_us = self.voted_us.saturating_sub(step_us);
-        self.inherited_until_us = self.inherited_until_us.saturating_sub(step_us);
-        self.peers.set_back(step_us);
+        let deadlines = [
+            &mut self.quarantine_until_us,
+            &mut self.firm_until_us,
+            &mut self.doubt_us,
+            &mut self.voted_us,
+            &mut self.inherited_until_us,
+            &mut self.copying_until_us,
+        ];
+        let outlasted = self.roster.iter_mut().flat_map(|own| &mut own.outlasted_us);
+        let turn = self.lack.as_mut().map(|lack| &mut lack.turn_us);
+        for time_us in deadlines.into_iter().chain(outlasted).chain(turn) {
+            *time_us = time_us.saturating_sub(step_us);
+        }
     }
 
     /// Whether this is the endpoint's first set, and it has not started.
@@ -99,6 +128,8 @@ impl AdmissionRecord {
             voter: None,
             quarantine_until_us: 0,
             quarantine_reason: "",
+            firm_until_us: 0,
+            doubt_us: 0,
             is_unknown: false,
             is_precaution: false,
             is_declared: false,
@@ -108,10 +139,16 @@ impl AdmissionRecord {
             inherited_until_us: 0,
             noticed_us: 0,
             queues: Queues::default(),
-            process: ProcessId::new(0),
+            process: ProcessId::NOBODY,
             voted_us: 0,
             peers: Peers::default(),
+            view: 0,
             roster: None,
+            barred: Vec::new(),
+            is_successor: false,
+            lack: None,
+            copying_until_us: 0,
+            has_copies: false,
             is_founder: false,
             votes: Votes::default(),
             uncopied_job_us: 0,
@@ -134,22 +171,30 @@ impl AdmissionRecord {
         let members = next("members")?;
         let from = next("from")?;
         let until_us: u64 = next("until")?.parse().ok()?;
-        let peers = Peers::parse(next("view"), next("peers"));
+        // Earlier library versions wrote fewer fields.
+        let view = next("view").and_then(|view| view.parse().ok()).unwrap_or_default();
+        let peers = Peers::parse(next("peers").unwrap_or_default());
         let promotion = next("promotion").and_then(|id| u64::from_str_radix(id, 16).ok());
+        let firm_us = next("firm").and_then(|firm| firm.parse().ok()).unwrap_or(until_us);
+        let replaced = next("replaced").unwrap_or("-");
         if version != "4" {
             return None;
         }
+        // The clock may have been set since, and no quarantine is longer than this.
+        let until_us = until_us.min(now_us + QUARANTINE_MS_MAX * 1_000);
         let mut admission = Self {
             witness,
-            // The clock may have been set since, and no quarantine is longer than this.
-            quarantine_until_us: until_us.min(now_us + QUARANTINE_MS_MAX * 1_000),
+            quarantine_until_us: until_us,
+            firm_until_us: firm_us.min(until_us),
+            doubt_us: until_us,
+            view,
             quarantine_reason: "it restarted in quarantine",
             peers,
             promotion,
             ..Self::blank(id)
         };
         if set != "-" {
-            let record = SetRecord::parse(set, ttl.parse().ok()?, members, from)?;
+            let record = SetRecord::parse(set, ttl.parse().ok()?, members, from)?.with_replaced(replaced)?;
             admission.voter = (started == "1").then(String::new);
             admission.set = Some(record);
         }
@@ -160,8 +205,10 @@ impl AdmissionRecord {
         self.quarantine_until_us
     }
 
-    pub(super) const fn set_quarantined_until_us(&mut self, until_us: u64) {
+    /// Moves the end of every part of the quarantine that is later.
+    pub(super) fn set_quarantined_until_us(&mut self, until_us: u64) {
         self.quarantine_until_us = until_us;
+        (self.firm_until_us, self.doubt_us) = (self.firm_until_us.min(until_us), self.doubt_us.min(until_us));
     }
 
     pub(super) fn membership(&self) -> Option<(&SetRecord, Option<&str>)> {
@@ -200,7 +247,7 @@ impl AdmissionRecord {
     /// Starts a quarantine that outlasts every lease granted for up to `ttl_ms`. Returns what
     /// [`hold_votes`](Self::hold_votes) returns.
     pub(super) fn start_quarantine(&mut self, now_us: u64, ttl_ms: u32, reason: &'static str) -> bool {
-        self.hold_votes(now_us, outlasting_ms(ttl_ms.into()).max(QUARANTINE_MS_MIN), reason)
+        self.hold_votes(now_us, quarantine_for_ms(ttl_ms), reason)
     }
 
     /// Extends the quarantine, and never shortens it. Returns whether it ends later, and so has this reason.
@@ -212,8 +259,34 @@ impl AdmissionRecord {
             self.quarantine_reason = reason;
             self.is_precaution = false;
         }
+        self.firm_until_us = self.firm_until_us.max(until_us);
         self.is_unknown = false;
         is_later
+    }
+
+    /// The same for votes that a predecessor has cast. Catching up ends this wait.
+    pub(super) fn wait_for_memory(&mut self, now_us: u64, lasts_ms: u64, reason: &'static str) {
+        let firm_until_us = self.firm_until_us;
+        self.hold_votes(now_us, lasts_ms, reason);
+        (self.firm_until_us, self.doubt_us) = (firm_until_us, self.doubt_us.max(now_us + lasts_ms * 1_000));
+    }
+
+    /// The same for votes that other members have forgotten, which casts no doubt on this one's jobs.
+    pub(super) const fn wait_with_others(&mut self, now_us: u64, lasts_ms: u64) {
+        let left_ms = self.quarantine_left_ms(now_us);
+        if lasts_ms <= left_ms {
+            return;
+        }
+        if left_ms == 0 {
+            self.quarantine_reason = "it is a new process, and another member is in quarantine";
+            self.is_precaution = false;
+        }
+        self.quarantine_until_us = now_us + lasts_ms * 1_000;
+    }
+
+    /// Until when a quarantine may have taken the start of a job.
+    pub(super) fn doubt_until_us(&self) -> u64 {
+        self.firm_until_us.max(self.doubt_us)
     }
 
     /// Marks the quarantine that has just begun as a precaution, unless the server cannot be declared new.
@@ -226,6 +299,7 @@ impl AdmissionRecord {
 
     pub(super) fn start(&mut self, keys: &mut Keyspace, space: &Space, now_us: u64) {
         self.voter = Some(String::new());
+        self.start_roster(now_us);
         self.write(keys, space, now_us);
     }
 
@@ -235,27 +309,21 @@ impl AdmissionRecord {
         self.set = None;
         self.voter = None;
         self.inherited_until_us = 0;
-        self.peers.forget();
-        self.roster = None;
+        (self.peers, self.roster, self.lack) = (Peers::default(), None, None);
         self.write(keys, space, now_us);
     }
 
-    /// Makes the endpoint a member of a set. In a set for failovers, it gets a new process id.
-    pub(super) fn enter(&mut self, record: &SetRecord, successor: Option<ProcessId>, is_founder: bool) {
+    /// Makes the endpoint a member of a set. It forgets whom it gave up, so it becomes another process.
+    pub(super) fn enter(&mut self, record: &SetRecord, process_bits: u64, is_founder: bool) {
         self.set = Some(record.clone());
-        self.peers.forget();
-        self.roster = None;
-        self.is_founder = is_founder;
+        (self.peers, self.roster, self.lack, self.barred) = (Peers::default(), None, None, Vec::new());
+        (self.is_founder, self.is_successor) = (is_founder, !is_founder);
         self.inherited_until_us = 0;
-        self.process = successor.unwrap_or(self.process);
+        self.draw_process(process_bits);
     }
 
     pub(super) fn is_for_failovers(&self) -> bool {
         self.set.as_ref().is_some_and(|record| record.failovers)
-    }
-
-    pub(super) fn has_member(&self, id: MemberId) -> bool {
-        self.set.as_ref().is_some_and(|record| record.members.iter().any(|member| member.id == id))
     }
 
     /// Writes the record to the data and to memory.
@@ -264,12 +332,13 @@ impl AdmissionRecord {
         self.is_declared &= self.voter.is_none();
         self.is_recalled &= self.voter.is_none();
         let process = if self.is_for_failovers() { format!(":{}", self.process) } else { String::new() };
+        let view = if self.view == 0 { String::new() } else { format!(":{}", self.view) };
         self.voter = self
             .set
             .as_ref()
             .filter(|_| started == 1)
-            .map(|record| format!("{}:{}{}{process}", record.set, self.id, self.peers.voter_suffix()));
-        let Self { witness, id, .. } = self;
+            .map(|record| format!("{}:{}{view}{process}", record.set, self.id));
+        let Self { witness, id, view, firm_until_us, .. } = self;
         let rest = match &self.set {
             None => "set=- started=0 ttl=0 members=- from=-".to_owned(),
             Some(record) => {
@@ -281,8 +350,11 @@ impl AdmissionRecord {
         };
         let until_us = self.quarantine_until_us;
         let (peers, promotion) = (self.peers.text(), self.promotion.unwrap_or_default());
-        self.record =
-            format!("v=4 witness={witness} id={id} {rest} until={until_us}{peers} promotion={promotion:x}");
+        let replaced = self.set.as_ref().map_or_else(|| "-".to_owned(), SetRecord::replaced_text);
+        self.record = format!(
+            "v=4 witness={witness} id={id} {rest} until={until_us} view={view} peers={peers} promotion={promotion:x} \
+             firm={firm_until_us} replaced={replaced}"
+        );
         keys.set(&space.member_key(), Value::Text(self.record.clone()), None, now_us / 1_000);
     }
 }

@@ -1,33 +1,66 @@
--- In a set that is made for failovers, a member's old primary may keep serving some clients after its replica was promoted. So each
--- process has a roster: an epoch, and an entry PROCESS:SINCE for each member. SINCE is the epoch in which the process entered.
--- Clients count two votes together only if both processes have both entries.
+-- luacheck: globals propose confirm locate vacate votes_left_ms roster_text space
+-- luacheck: read globals match format concat min max now_us QUARANTINE_MS_MIN QUARANTINE_MS_MAX
+-- luacheck: read globals write_record outlasting_ms quarantine_left_ms wait_for_memory wait_with_others
+-- luacheck: read globals NO_ENTRY member_ids add_address process_of place_of_member bar is_barred begin_copying new_roster set_entry
+-- luacheck: read globals bit ALL_HEARD tell_old_clients
 --
--- A process enters in two steps. Every member accepts a roster that names it, and so gives up its predecessor for good. Then a client
--- confirms that, and the process waits until all leases granted with its predecessor have ended. Rosters are never in the data, so it
--- does not matter how far a replica was behind.
+-- Brings a new process into the rosters (entries.lua), in two steps. The members accept a roster that names it, and so give up its
+-- predecessor. Then a client confirms that, and the process waits until all leases granted with its predecessor have ended, unless it
+-- catches up first. No entry in the data counts, so it does not matter how old that is.
 --
--- Each of those leases also has the vote of another member. So the process waits only until the others' votes have ended, if all of
--- them can tell when that is.
+-- A set for failovers needs every member for this. An ordinary set needs a majority, and each member keeps its entry for a silent one.
+
+local REPLACED = 'another server had its place, and may have granted leases'
 
 local function is_new(entry, epoch)
   return match(entry, ':(%d+)$') == epoch
 end
 
+-- While this process keeps voting, an entry that it has given up must not return: its owner would not wait.
+local function may_take(at, id, entry, epoch, is_entering)
+  if entry == NO_ENTRY or space.roster and entry == space.roster.entries[at] then return true end
+  return (is_entering or is_new(entry, epoch)) and not is_barred(id, process_of(entry))
+end
+
 function propose(epoch, ...)
-  local entries, roster, own = {...}, space.roster, nil
-  if not match(epoch or '', '^[1-9]%d*$') then error({err = 'ERR expected EPOCH ENTRY ...'}) end
-  for _, entry in ipairs(entries) do
-    if (match(entry, '^(%x+):%d+$') or error({err = 'ERR expected EPOCH ENTRY ...'})) == space.process then own = entry end
-  end
-  if not (space.failovers and space.voter and own) or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
+  local entries, ids, roster = {...}, member_ids(), space.roster
+  local is_valid = match(epoch or '', '^[1-9]%d*$')
+  for _, entry in ipairs(entries) do is_valid = is_valid and #(match(entry, '^(%x+):%d+$') or '') == 16 end
+  if not is_valid then error({err = 'ERR expected EPOCH ENTRY ...'}) end
+  local own = space.voter and #entries == #ids and entries[place_of_member(space.id)]
+  if not own or process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
   local is_entering = is_new(own, epoch)
   for at, entry in ipairs(entries) do
-    -- This process keeps voting, so an entry that it has given up must not return: its owner would not wait.
-    if not (is_entering or is_new(entry, epoch) or roster and roster.entries[at] == entry) then return end
+    if not may_take(at, ids[at], entry, epoch, is_entering) then return end
   end
-  space.roster = {epoch = epoch, entries = entries, is_confirmed = not is_entering and roster.is_confirmed, proposed_us = now_us}
+  roster = roster or new_roster()
+  space.roster, roster.epoch, roster.proposed_us = roster, epoch, now_us
+  if is_entering then roster.is_confirmed, roster.heard = false, 0 end
+  for at, entry in ipairs(entries) do
+    if entry ~= roster.entries[at] and entry ~= NO_ENTRY then
+      local peer = space.peers[ids[at]]
+      -- What a new process has is no evidence: it may come from an old record.
+      for _, earlier in ipairs(not (is_entering and space.is_successor) and {process_of(roster.entries[at]), peer and peer.process} or {}) do
+        if earlier ~= process_of(entry) then bar(earlier) end
+      end
+      set_entry(at, entry)
+      if not space.failovers and ids[at] ~= space.id then tell_old_clients(at, ids[at], process_of(entry)) end
+    end
+  end
   space.view = space.view + 1
   write_record()
+end
+
+-- Gives up a member's process, whose place an operator has given to another server.
+function vacate(id)
+  if space.roster then set_entry(place_of_member(id), NO_ENTRY) end
+  space.view = space.view + 1
+end
+
+-- Notes a further address of a member, if this is its process.
+function locate(id, process, address)
+  local peer = space.roster and space.peers[id]
+  if peer and process_of(space.roster.entries[place_of_member(id)] or '') == process then add_address(peer, address) end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
@@ -40,20 +73,34 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
-function confirm(process, epoch, wait)
+-- `rest` is the longest quarantine of those members. It matters only for what came before this process.
+-- `heard` has a bit for each of them. One that was silent may name a longer time later, with a further confirmation.
+function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
-  if space.process ~= process or not roster or roster.epoch ~= epoch or roster.is_confirmed then return end
-  roster.is_confirmed = true
-  -- The first roster of the processes that accepted the set has no predecessors.
-  if space.is_founder and epoch == '1' then return end
+  if space.process ~= process or not roster or roster.epoch ~= epoch then return end
+  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or ALL_HEARD)
+  if roster.is_confirmed and heard == roster.heard then return end
+  roster.is_confirmed, roster.heard = true, heard
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
-  hold_votes(space, max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
+  if space.failovers then
+    -- The first roster of the processes that accepted the set has no predecessors.
+    if space.is_founder and epoch == '1' then return end
+    wait_for_memory(max(wait_ms, QUARANTINE_MS_MIN), space.loss or 'it is a new primary, and the old one may have granted leases')
+  elseif wait_ms > 0 then
+    wait_for_memory(wait_ms, quarantine_left_ms() > 0 and space.quarantine_reason or REPLACED)
+  end
+  if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
+  space.is_successor = false
+  if space.lack or space.failovers or wait_ms > 0 then begin_copying() end
 end
 
--- Returns EPOCH CONFIRMED MS ENTRY,... where MS is the roster's age, or an empty text if there is none.
+-- Returns EPOCH CONFIRMED MS ENTRY,... MS,... HEARD or an empty text if there is no roster. The first MS is its age. The others tell for
+-- each member how long a lease may last that this process has granted with one of that member's earlier processes.
 function roster_text()
-  local roster = space.roster
+  local roster, left = space.roster, {}
   if not roster then return '' end
+  for at, until_us in ipairs(roster.outlasted_us) do left[at] = math.ceil(max(until_us - now_us, 0) / 1000) end
   local age_ms = max(now_us - roster.proposed_us, 0) / 1000
-  return format('%s %d %.0f %s', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','))
+  return format('%s %d %.0f %s %s %d', roster.epoch, roster.is_confirmed and 1 or 0, age_ms, concat(roster.entries, ','), concat(left, ','),
+    roster.heard)
 end

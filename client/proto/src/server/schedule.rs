@@ -10,14 +10,16 @@ impl Batch<'_> {
         if self.has_evicted {
             self.admission.handle_loss();
         }
-        self.admission.quarantine_until_us.max(self.admission.lost_job_us)
+        self.admission.doubt_until_us().max(self.admission.lost_job_us)
     }
 
     pub(super) fn last_start(&mut self, target: &Target, period_ms: u32) -> Reply {
         if let Some(start) = self.read_job(&self.space.started_key(&target.name)) {
             return Reply::Held { left_ms: start.left_ms };
         }
-        if self.now_us < self.lost_jobs_us().saturating_add(u64::from(period_ms) * 1_000) {
+        if self.quarantine_ms > 0
+            || self.now_us < self.lost_jobs_us().saturating_add(u64::from(period_ms) * 1_000)
+        {
             return Reply::Quarantined { left_ms: 0 };
         }
         Reply::Granted { fence: FencingToken::new(0) }

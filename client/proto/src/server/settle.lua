@@ -3,6 +3,7 @@
 -- luacheck: read globals is_for_failovers promotion_id new_space read_record random_id clock_by_record write_record hold_votes start_quarantine
 -- luacheck: read globals handle_loss quarantine_left_ms compare_mark inspected_us is_promoted has_replicated history is_cluster CLUSTER
 -- luacheck: read globals counts_only_writes check_write may_lock_all adopt_counters adopt_expected
+-- luacheck: read globals wait_for_memory quarantine_for_ms draw_process start_roster begin_copying
 --
 -- Compares a space's memory with its data. The server must have been inspected first.
 
@@ -85,18 +86,25 @@ function settle(name)
       space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
-      space.process = space.process or random_id()
-      is_successor = space.started == '1' and is_for_failovers(space.members)
+      space.process, is_successor = space.process or draw_process(), space.started == '1'
+      space.is_successor = is_successor
+      start_roster()
+      if is_successor then begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
       is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
     -- A record of a set that had not started does not tell in which set the server has voted since.
     local ttl_ms = space.started == '1' and not is_doubtful and space.ttl_ms or TTL_MS_MAX
     -- A new process in a set for failovers votes only when it is confirmed, and waits from then: see roster.lua.
-    if not is_successor then start_quarantine(space, ttl_ms, reason, is_precaution) end
+    local is_ordinary = not is_for_failovers(space.members)
+    if not is_successor then
+      start_quarantine(space, ttl_ms, reason, is_precaution)
+    elseif is_ordinary then
+      wait_for_memory(quarantine_for_ms(ttl_ms), reason)
+    end
     -- Only a process that has been a replica since another one wrote the record has inherited it. Its primary may still vote.
     local written_after = is_doubtful and has_replicated and match(found or '', ' promotion=(%x+)')
-    if written_after and written_after ~= promotion_id and space.started == '1' and not is_successor then
+    if written_after and written_after ~= promotion_id and is_successor and is_ordinary then
       space.inherited_until_us = space.quarantine_until_us
     end
     space.is_unknown, space.is_declared, space.noticed_us, space.may_have_counters = space.set == '-', false, now_us, true

@@ -2,9 +2,9 @@
 
 use super::inspection::{INSPECTION_US, LibraryMemory, Server};
 use super::keyspace::Keyspace;
-use super::record::AdmissionRecord;
+use super::record::{AdmissionRecord, quarantine_for_ms};
 use crate::Space;
-use crate::membership::join::{MemberId, ProcessId};
+use crate::membership::join::MemberId;
 use crate::validity::TTL_MS_MAX;
 
 impl LibraryMemory {
@@ -64,13 +64,18 @@ impl LibraryMemory {
                 None => {
                     let read = found.as_deref().and_then(|text| AdmissionRecord::parse(text, now_us));
                     let mut read = read.unwrap_or_else(|| AdmissionRecord::blank(MemberId::new(0)));
-                    read.process = ProcessId::new(self.random_bits());
+                    read.draw_process(self.random_bits());
                     (read.voted_us, read.votes) = (now_us, votes);
                     read.is_promoted = server.promotions > 0;
                     // Without a set, the server gets a new identity. Requests meant for the endpoint that its
                     // data came from must not reach it.
                     if read.set.is_none() {
                         read.id = self.random_id();
+                    }
+                    read.is_successor = read.voter.is_some();
+                    read.start_roster(now_us);
+                    if read.is_successor {
+                        read.begin_copying(now_us);
                     }
                     read
                 }
@@ -80,14 +85,17 @@ impl LibraryMemory {
             let is_doubtful = is_new && server.promotions > 0 || admission.voter.is_none();
             let ttl_ms = if is_doubtful { TTL_MS_MAX } else { admission.ttl_ms() };
             // A new process in a set for failovers votes only when it is confirmed, and waits from then.
-            let is_successor = is_new && admission.voter.is_some() && admission.is_for_failovers();
-            if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) && is_precaution {
+            let (is_successor, is_ordinary) =
+                (is_new && admission.voter.is_some(), !admission.is_for_failovers());
+            if is_successor && is_ordinary {
+                admission.wait_for_memory(now_us, quarantine_for_ms(ttl_ms), why);
+            } else if !is_successor && admission.start_quarantine(now_us, ttl_ms, why) && is_precaution {
                 admission.mark_precaution();
             }
             // Only a process that has been a replica since another one wrote the record has inherited it.
             let promotion = self.promotion_id(server);
             let is_inherited = admission.promotion.replace(promotion).is_some_and(|last| last != promotion);
-            if is_inherited && is_new && server.promotions > 0 && admission.voter.is_some() && !is_successor {
+            if is_inherited && server.promotions > 0 && is_successor && is_ordinary {
                 admission.inherited_until_us = admission.quarantine_until_us;
             }
             admission.is_unknown = admission.set.is_none();

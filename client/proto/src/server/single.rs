@@ -16,8 +16,9 @@ impl LibraryMemory {
         let (key, inspected_us, admission) =
             (space.lock_key(name), self.inspected_us?, self.spaces.get_mut(space)?);
         let (&(holder, _), _) = admission.votes.locks.get(&key, inspected_us)?;
-        let is_plain =
-            !admission.queues.contains(name) && admission.votes.graces.get(&key, inspected_us).is_none();
+        let is_plain = inspected_us > admission.copying_until_us
+            && !admission.queues.contains(name)
+            && admission.votes.graces.get(&key, inspected_us).is_none();
         (holder == *owner && is_plain && admission.voter() == Some(voter)).then(|| {
             admission.votes.locks.remove(&key);
             Reply::Released

@@ -105,9 +105,16 @@ impl Store {
         self.check_role()?;
         let now_us = Self::whole_ms(server_time_us);
         self.library.settle(&mut self.keys, self.server, space, now_us);
-        let reply = self.library.join(&mut self.keys, space, request, now_us);
+        self.library.join(&mut self.keys, space, request, now_us);
+        let (has_turn, page) = match request {
+            JoinRequest::TakeTurn => (self.batch(space, now_us).take_turn(), None),
+            JoinRequest::WritePage(carried) => (self.batch(space, now_us).write_page(carried), None),
+            JoinRequest::ReadPage { cursor } => (false, self.batch(space, now_us).read_page(*cursor)),
+            _ => (false, None),
+        };
+        let reply = self.library.describe(space, has_turn, now_us);
         // Clients compare the clocks of endpoints by this time, so it is not rounded.
-        Ok(JoinReply { server_time_us, ..reply })
+        Ok(JoinReply { server_time_us, page: page.map(Box::new), ..reply })
     }
 
     /// Writes a revocation or a job's record, as `lh_write` does.

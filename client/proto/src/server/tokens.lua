@@ -1,9 +1,11 @@
 -- luacheck: globals PROPOSAL_SLACK_US MARK_STEP_US TOKEN_END drawn_from write_mark raise_counter compare_mark fold_counters space
+-- luacheck: globals seal_tokens raise_floor
 -- luacheck: read globals call read_text match format max now_us
 --
 -- The largest token of each stripe, in this library's memory. `space.tokens` has these fields:
 --   counters   the largest token of each stripe that was used lately, by its number: texts would burden the garbage collector
 --   floor      no token of any other stripe is larger
+--   sealed     no lock has a larger token that is a copy, or older than the roster's last change
 --   folded_us  when tokens last moved from the first to the second
 --   mark       the token in the key lh:fence:max. No token is more than MARK_STEP_US larger
 --
@@ -30,6 +32,19 @@ function raise_counter(stripe, token)
   if token <= drawn_from(stripe) then return end
   if token > space.tokens.mark + MARK_STEP_US then write_mark(token) end
   space.tokens.counters[stripe] = token
+end
+
+-- Takes over another member's sealed token, so that every later token is larger.
+function raise_floor(token)
+  local tokens = space.tokens
+  if token > tokens.mark + MARK_STEP_US then write_mark(token) end
+  tokens.floor, tokens.sealed = max(tokens.floor, token), max(tokens.sealed, token)
+end
+
+function seal_tokens()
+  local tokens = space.tokens
+  for _, token in pairs(tokens.counters) do tokens.floor = max(tokens.floor, token) end
+  tokens.counters, tokens.sealed = {}, tokens.floor
 end
 
 -- Call this when the data may have changed. A larger mark is another process's, and a smaller one is out of date.

@@ -21,6 +21,8 @@ pub struct Tokens {
     pub counters: BTreeMap<u32, u64>,
     /// No token of any other stripe is larger.
     floor: u64,
+    /// No lock has a larger token that is a copy, or older than the roster's last change.
+    pub sealed: u64,
     folded_us: u64,
     /// The token in the data.
     mark: u64,
@@ -47,6 +49,19 @@ impl Tokens {
             self.write_mark(keys, space, token, now_us);
         }
         self.counters.insert(stripe, token);
+    }
+
+    /// Takes over another member's sealed token, so that every later token is larger.
+    pub(super) fn raise_floor(&mut self, keys: &mut Keyspace, space: &Space, token: u64, now_us: u64) {
+        if token > self.mark.saturating_add(MARK_STEP_US) {
+            self.write_mark(keys, space, token, now_us);
+        }
+        (self.floor, self.sealed) = (self.floor.max(token), self.sealed.max(token));
+    }
+
+    pub(super) fn seal(&mut self) {
+        self.floor = std::mem::take(&mut self.counters).into_values().fold(self.floor, u64::max);
+        self.sealed = self.floor;
     }
 
     /// Call this when the data may have changed. A larger mark is another process's, and a smaller one is out of date.

@@ -1,6 +1,7 @@
 -- luacheck: globals functions space spaces has_voted
 -- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
--- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes member_ids new_roster start_roster outlast
+-- luacheck: read globals ALL_HEARD
 --
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
@@ -13,7 +14,8 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
-  'tokens', 'keys_until_us', 'expected'}
+  'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'is_successor', 'lack', 'has_copies',
+  'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
 function functions.lh_depart(arguments)
@@ -74,6 +76,15 @@ local function take_old_space(state, has_copies)
   else
     space.keys_until_us, space.uncopied_job_us = now_us + max(outlasting_ms(space.ttl_ms), QUARANTINE_MS_MIN) * 1000, now_us
   end
+  -- It has served only clients of 0.2.0, and their peers become its roster.
+  space.firm_until_us, space.unmarked_until_us = space.quarantine_until_us, max(space.keys_until_us, now_us + outlasting_ms(space.ttl_ms) * 1000)
+  if space.roster then space.roster.outlasted_us, space.roster.heard = new_roster().outlasted_us, ALL_HEARD end
+  if space.failovers or not space.voter then return end
+  for _, peer in pairs(space.peers) do
+    if peer.next and now_us >= peer.next_us then peer.process, peer.next = peer.next, nil end
+  end
+  start_roster()
+  for at, id in ipairs(member_ids()) do outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
 end
 
 function functions.lh_arrive(arguments)

@@ -16,6 +16,8 @@ pub struct Votes {
     pub graces: Notes<OwnerId>,
     /// The reasons, by owner.
     pub revocations: Notes<Arc<str>>,
+    /// The owners that have released while pages were on their way.
+    pub released: Notes<()>,
     /// The texts of the jobs' records, by their keys in the data.
     pub jobs: Notes<String>,
     /// The largest tokens.
@@ -25,7 +27,11 @@ pub struct Votes {
 impl Votes {
     /// Counts all notes but the jobs'.
     pub(super) fn tally(&self) -> Tally {
-        self.locks.tally().plus(self.graces.tally()).plus(self.revocations.tally())
+        self.locks
+            .tally()
+            .plus(self.graces.tally())
+            .plus(self.revocations.tally())
+            .plus(self.released.tally())
     }
 
     /// Frees what has expired. A lock from before a step back of the clock ends after the longest TTL.
@@ -33,6 +39,7 @@ impl Votes {
         let latest_us = now_us + u64::from(TTL_MS_MAX) * 1_000;
         self.locks.sweep(now_us, latest_us);
         self.graces.sweep(now_us, latest_us);
+        self.released.sweep(now_us, latest_us);
         self.revocations.sweep(now_us, u64::MAX);
         self.jobs.sweep(now_us, u64::MAX);
     }

@@ -1,13 +1,19 @@
 //! Encodes operations and requests as the arguments of a function.
 
+use std::fmt::Display;
+
 use super::operation::{Action, Operation};
 use super::space::Space;
-use crate::membership::join::{Encoded, Introduction, JoinRequest, MemberId, SetRecord};
+use crate::membership::join::{Encoded, JoinRequest, MemberId, SetRecord};
+use crate::membership::page::{CarriedPage, Note};
+use crate::membership::roster::Confirmation;
 use crate::name::LeaseName;
 use crate::server::library::LIBRARY_VERSION;
 
-/// Stands for the missing address of an introduced process.
-const NO_ADDRESS: &str = "-";
+/// Stands for an argument that has no value.
+const NONE: &[u8] = b"-";
+/// Follows the voter text, so that a server can tell the batches of 0.2.0: see `server/old_clients.lua`.
+const MARK: &[u8] = b"+";
 /// The letter of an acquisition that has its own TTL and ticket, in [`Function::Batch`].
 const WITH_TERMS: u8 = b'Q';
 /// The letter of a renewal on its fast path.
@@ -76,7 +82,8 @@ impl Arguments {
         }
         self.add_space(space);
         self.add(b" ");
-        self.push(voter.as_bytes());
+        self.add(voter.as_bytes());
+        self.push(MARK);
         let only = match operations {
             [only] if !matches!(only.action, Action::Extend { .. }) => only,
             _ => {
@@ -114,9 +121,8 @@ impl Arguments {
                 arguments.push(b"return");
                 arguments.push(now.to_string().as_bytes());
                 arguments.push_record(*id, record);
-                if let Some(wait_ms) = *wait_ms {
-                    arguments.push_numbers([wait_ms]);
-                }
+                arguments.push_time(*wait_ms);
+                arguments.push(record.replaced_text().as_bytes());
             }
             JoinRequest::Start { set, quarantine_ms } => {
                 arguments.push(b"start");
@@ -131,22 +137,11 @@ impl Arguments {
                 arguments.push(b"distrust");
                 arguments.push(set.to_string().as_bytes());
             }
-            JoinRequest::Introduce { set, processes } => {
-                arguments.push(b"introduce");
-                arguments.push(set.to_string().as_bytes());
-                for Introduction { id, process, address } in processes {
-                    arguments.push(id.to_string().as_bytes());
-                    arguments.push(process.to_string().as_bytes());
-                    let address = address
-                        .as_deref()
-                        .map_or_else(|| NO_ADDRESS.into(), |text| Encoded(text).to_string());
-                    arguments.push(address.as_bytes());
-                }
+            JoinRequest::Locate { id, process, address } => {
+                arguments.push_words([&"locate", id, process, &Encoded(address)])
             }
-            JoinRequest::Hold { process, quarantine_ms } => {
-                arguments.push(b"hold");
-                arguments.push(process.to_string().as_bytes());
-                arguments.push_numbers([(*quarantine_ms).into()]);
+            JoinRequest::Replace { set, member, generation } => {
+                arguments.push_words([&"replace", set, &member.id, generation, &Encoded(&member.address)]);
             }
             JoinRequest::Leave { process } => {
                 arguments.push(b"leave");
@@ -159,14 +154,15 @@ impl Arguments {
                     arguments.push(entry.to_string().as_bytes());
                 }
             }
-            JoinRequest::Confirm { process, epoch, wait_ms } => {
-                arguments.push(b"confirm");
-                arguments.push(process.to_string().as_bytes());
-                arguments.push_numbers([(*epoch).into()]);
-                if let Some(wait_ms) = *wait_ms {
-                    arguments.push_numbers([wait_ms]);
-                }
+            JoinRequest::Confirm(Confirmation { process, epoch, wait_ms, rest_ms, heard }) => {
+                arguments.push_words([&"confirm", process, epoch]);
+                arguments.push_time(*wait_ms);
+                arguments.push_numbers([*rest_ms, (*heard).into()]);
             }
+            JoinRequest::TakeTurn => arguments.push(b"turn"),
+            JoinRequest::ReadPage { cursor } => arguments.push_words([&"read", cursor]),
+            JoinRequest::WritePage(page) => arguments.push_page(page),
+            JoinRequest::Loaded { process } => arguments.push_words([&"loaded", process]),
             JoinRequest::DeclareNew => arguments.push(b"new"),
             JoinRequest::Withdraw => arguments.push(b"withdraw"),
             JoinRequest::Forget => arguments.push(b"forget"),
@@ -193,7 +189,8 @@ impl Arguments {
     fn push_batch(&mut self, space: &Space, voter: &str, operations: &[Operation]) {
         self.add_space(space);
         self.end();
-        self.push(voter.as_bytes());
+        self.add(voter.as_bytes());
+        self.push(MARK);
         for operation in operations {
             self.push(&[letter(operation.action)]);
             self.push_operation(operation);
@@ -266,6 +263,33 @@ impl Arguments {
                 self.push_numbers([period_ms.into()]);
             }
             Action::KeepPlace | Action::Validate | Action::Release => {}
+        }
+    }
+
+    fn push_words<const COUNT: usize>(&mut self, words: [&dyn Display; COUNT]) {
+        for word in words {
+            self.push(word.to_string().as_bytes());
+        }
+    }
+
+    fn push_time(&mut self, time_ms: Option<u64>) {
+        match time_ms {
+            Some(time_ms) => self.push_numbers([time_ms]),
+            None => self.push(NONE),
+        }
+    }
+
+    fn push_page(&mut self, carried: &CarriedPage) {
+        let CarriedPage { source, entries, cursor, asked_us, wait_ms, barred, page } = carried;
+        let entries = Vec::from_iter(entries.iter().map(ToString::to_string)).join(",");
+        let barred = Vec::from_iter(barred.iter().map(ToString::to_string)).join(",");
+        self.push_words([&"write", source, &entries, cursor, asked_us, wait_ms, &barred]);
+        self.push_words([&page.next, &page.sealed, &page.complete_ms]);
+        for Note { kind, name, text, left_ms } in &page.notes {
+            self.add(&[*kind as u8]);
+            self.push(name.as_bytes());
+            self.push(text.as_bytes());
+            self.push_numbers([*left_ms]);
         }
     }
 

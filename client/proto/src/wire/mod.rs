@@ -21,6 +21,7 @@ use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use self::space::Space;
 use super::fence::{FencingToken, OwnerId};
 use super::membership::join::{JoinReply, Loss, MemberId, Peer, ProcessId, Quarantine, SetRecord};
+use super::membership::page::{Lack, Note, NoteKind, Page};
 use super::membership::roster::AcceptedRoster;
 use super::name::LeaseName;
 
@@ -160,8 +161,12 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let (is_recalled, is_inherited) = (flag(fields.next())?, flag(fields.next())?);
     let other_sets = text(fields.next())?.split(' ').filter_map(Space::parse).collect();
     let last_loss = Some(Loss { reason: text(fields.next())?, noticed_ms: unsigned(fields.next())? });
-    // Library 16 ends its reply here.
-    let lists_locks = fields.next() == Some(Field::Int(1));
+    let lists_locks = flag(fields.next())?;
+    let replaced = text(fields.next())?;
+    let record = record.map(|record| record.with_replaced(&replaced).ok_or(WireError)).transpose()?;
+    let barred = text(fields.next())?.split(',').filter_map(ProcessId::from_hex).collect();
+    let lack = text_or_none(fields.next())?.map(|text| Lack::parse(&text).ok_or(WireError)).transpose()?;
+    let page = decode_page(fields)?;
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
     Ok(JoinReply {
         server_time_us,
@@ -174,6 +179,9 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         process,
         peers,
         roster,
+        barred,
+        lack,
+        page,
         has_voted,
         is_declared,
         is_promoted,
@@ -186,6 +194,29 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         is_named: true,
         early_ns: 0,
     })
+}
+
+/// Decodes the page that follows the word `page`, if any. A later library may put further fields before that word.
+fn decode_page<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Option<Box<Page>>, WireError> {
+    if !fields.any(|field| field == Field::Text(b"page")) {
+        return Ok(None);
+    }
+    let (next, sealed, complete_ms) =
+        (narrow(fields.next())?, unsigned(fields.next())?, integer(fields.next())?);
+    let mut notes = Vec::new();
+    while let Some(first) = fields.next() {
+        let (Field::Text([letter, name @ ..]), Some(Field::Text(text))) = (first, fields.next()) else {
+            return Err(WireError);
+        };
+        let [name, text] = [name, text].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+        notes.push(Note {
+            kind: NoteKind::of(*letter).ok_or(WireError)?,
+            name,
+            text,
+            left_ms: unsigned(fields.next())?,
+        });
+    }
+    Ok(Some(Box::new(Page { next, sealed, complete_ms, notes })))
 }
 
 /// Decodes the records of `names` names.
@@ -250,8 +281,6 @@ fn decode_reply(code: i64, value: Option<Field<'_>>) -> Result<Reply, WireError>
         2 => Reply::Released,
         3 => Reply::Held { left_ms: unsigned(value)? },
         4 => Reply::Missing,
-        // Only library 16 says this.
-        5 => Reply::Refused("the lease's key holds other data".into()),
         6 => Reply::Superseded,
         7 => Reply::Quarantined { left_ms: unsigned(value)? },
         8 => Reply::TtlTooLong { max_ms: unsigned(value)? },

@@ -19,10 +19,6 @@ fn at(ms: u64) -> Moment {
 }
 
 fn lease() -> HeldLease {
-    lease_in(false)
-}
-
-fn lease_in(failovers: bool) -> HeldLease {
     let quorum = Quorum::new(3).unwrap();
     let grant = Grant {
         fence: FENCE,
@@ -37,7 +33,6 @@ fn lease_in(failovers: bool) -> HeldLease {
         granted: at(0),
         ttl_ms: TTL_MS,
         ttl_ms_max: 30_000,
-        failovers,
         reply_timeout_ms: 400,
         round_ns: 0,
         others_ask_elsewhere: false,
@@ -200,15 +195,29 @@ fn a_late_answer_to_the_extend_itself_is_better_than_a_grace_lock() {
 }
 
 #[test]
-fn in_a_set_for_failovers_a_quarantine_leads_to_no_grace_lock_and_its_end_to_a_renewal() {
-    for (failovers, next) in [(false, GRACE), (true, Action::Extend { ttl_ms: TTL_MS, fence: FENCE })] {
-        let mut lease = lease_in(failovers);
-        lease.start_renewal(at(700), TTL_MS, 0);
+fn the_end_of_a_quarantine_leads_to_another_round() {
+    let mut lease = lease();
+    lease.start_renewal(at(700), TTL_MS, 0);
+    let round = requests(&mut lease)[0].round;
+    lease.handle_reply(at(701), endpoint(0), round, &YES);
+    lease.handle_reply(at(701), endpoint(1), round, &Reply::Quarantined { left_ms: 40 });
+    assert_eq!(lease.poll_timeout(), Some(at(741)));
+    lease.start_renewal(at(900), TTL_MS, 0);
+    assert_eq!(requests(&mut lease)[0].action, GRACE);
+}
+
+/// The other voter may be a process that this endpoint has given up, and a new one would not copy the restored lock.
+#[test]
+fn a_round_from_before_a_contradiction_restores_no_lock() {
+    for (is_contradicted, restores) in [(false, 1), (true, 0)] {
+        let mut lease = lease();
+        lease.start_renewal(at(500), TTL_MS, 0);
         let round = requests(&mut lease)[0].round;
-        lease.handle_reply(at(701), endpoint(0), round, &YES);
-        lease.handle_reply(at(701), endpoint(1), round, &Reply::Quarantined { left_ms: 40 });
-        assert_eq!(lease.poll_timeout(), Some(at(741)));
-        lease.start_renewal(at(900), TTL_MS, 0);
-        assert_eq!(requests(&mut lease)[0].action, next);
+        lease.handle_reply(at(501), endpoint(0), round, &YES);
+        if is_contradicted {
+            lease.handle_contradiction();
+        }
+        lease.handle_reply(at(502), endpoint(1), round, &Reply::Missing);
+        assert_eq!(requests(&mut lease).len(), restores);
     }
 }

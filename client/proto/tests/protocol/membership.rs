@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use leasehold_proto::EndpointSet;
 use leasehold_proto::membership::address::is_same;
 use leasehold_proto::membership::join::{JoinRequest, Quarantine};
 use leasehold_proto::membership::{MembershipError, NextStep};
-use leasehold_proto::validity::VOTE_MS_MAX;
 
 use crate::replies::{Client, Servers};
 use crate::support::{at_ms, id};
@@ -154,14 +154,14 @@ fn one_server_under_two_addresses_has_one_vote() {
     Client::new(&["a", "b", "c"]).settle(&mut servers, 0);
     let twin = servers.servers["a"].clone();
     servers.servers.insert("a2", twin);
-    let duplicate = Err(MembershipError::DuplicateServer { place: 1, has_left: false });
+    let duplicate = Err(MembershipError::DuplicateServer { place: 1 });
     assert_eq!(Client::new(&["a", "a2", "b"]).settle(&mut servers, 0), [Ok(()), duplicate, Ok(())]);
 }
 
 /// A round that already has the server's vote as the first endpoint must not count it again as the second
 /// one.
 #[test]
-fn a_server_that_was_another_endpoint_votes_when_no_round_counts_that_any_more() {
+fn a_server_that_was_another_endpoint_contradicts_its_votes_there_once() {
     let mut servers = Servers::start(&["a", "b", "c"]);
     let mut client = Client::new(&["a", "b", "c"]);
     client.settle(&mut servers, 0);
@@ -169,14 +169,11 @@ fn a_server_that_was_another_endpoint_votes_when_no_round_counts_that_any_more()
     servers.servers.insert("b", moved);
     client.membership.forget(at_ms(10), id(0));
     client.membership.forget(at_ms(10), id(1));
-    let over = 10 + u64::from(VOTE_MS_MAX);
-    for (ms, votes) in [(11, false), (over - 1, false), (over, true)] {
-        let request = JoinRequest::Look;
-        let mut reply = servers.join("b", &request);
-        reply.server_time_us = ms * 1_000;
-        client.membership.handle_join(at_ms(ms), at_ms(ms), id(1), request, reply);
-        let admission = client.membership.next_step(at_ms(ms), id(1));
-        assert_eq!(matches!(admission, NextStep::Votes(_)), votes, "at {ms}: {admission:?}");
+    for contradicted in [id(0).into(), EndpointSet::EMPTY] {
+        client.membership.forget(at_ms(10), id(1));
+        let reply = servers.join("b", &JoinRequest::Look);
+        client.membership.handle_join(at_ms(10), at_ms(10), id(1), JoinRequest::Look, reply);
+        assert_eq!(client.membership.contradicted(), contradicted);
     }
 }
 

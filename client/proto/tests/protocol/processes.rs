@@ -23,15 +23,6 @@ fn start() -> Set {
     servers
 }
 
-/// Sends each server a batch with its own voter text.
-fn vote_for_older_clients(servers: &mut Set) {
-    for server in 0..3 {
-        if let Some(voter) = servers.join(server, &JoinRequest::Look).voter {
-            servers.admits(server, &voter);
-        }
-    }
-}
-
 impl Client {
     fn new(list: [&str; 3], ways: [usize; 3]) -> Self {
         let addresses = list.map(Arc::from).to_vec();
@@ -113,24 +104,37 @@ fn after_a_restart_a_server_votes_when_its_quarantine_is_over() {
 
 /// The address leads to an upgraded server, and older connections to the previous one.
 #[test]
-fn a_copy_waits_until_nobody_reaches_the_original() {
+fn a_copy_takes_the_place_and_the_original_is_barred_until_it_restarts() {
     let mut servers = start();
     let (mut old, mut new) = (Client::usual(), Client::new(["a:1", "b:1", "c:1"], [3, 1, 2]));
     old.settle(&mut servers);
     servers.copy(0, 3);
-    for turn in 0..1_200 {
+    for _ in 0..1_200 {
         servers.now_ms += 50;
         new.call(&mut servers, 3);
         old.call(&mut servers, 3);
-        assert!(!new.votes(&servers, 0) || servers.is_quarantined(3), "both vote at {} ms", servers.now_ms);
-        assert!(turn < 20 || servers.is_quarantined(3), "it would say that it is ready");
+        assert!(!(new.votes(&servers, 0) && old.votes(&servers, 0)), "both vote at {} ms", servers.now_ms);
     }
-    assert!(old.votes(&servers, 0));
-    // The old server has stopped.
-    old.reconnect(at_ms(servers.now_ms), 0, 3);
-    old.settle(&mut servers);
-    assert_eq!(old.settle(&mut servers), ALL_VOTE);
     assert_eq!(new.settle(&mut servers), ALL_VOTE);
+    let outcome = old.settle(&mut servers);
+    assert!(matches!(outcome[..], [Err(MembershipError::Copy { .. }), Ok(()), Ok(())]), "{outcome:?}");
+    servers.reboot(0);
+    old.reconnect(at_ms(servers.now_ms), 0, 0);
+    assert_eq!(old.settle(&mut servers), ALL_VOTE);
+}
+
+/// Otherwise a client with the old list would bring two originals back, beside two copies.
+#[test]
+fn originals_do_not_return_after_their_copies_were_rolled_out() {
+    let mut servers = start();
+    let mut ways = [0, 1, 2];
+    for member in 0..3 {
+        servers.copy(member, member + 3);
+        ways[member] = member + 3;
+        assert_eq!(Client::new(["a:1", "b:1", "c:1"], ways).settle(&mut servers), ALL_VOTE);
+    }
+    let outcome = Client::usual().settle(&mut servers);
+    assert_eq!(outcome.iter().flatten().count(), 1, "{outcome:?}");
 }
 
 /// The others have the set's record, but have not said so since.
@@ -276,28 +280,6 @@ fn a_server_with_old_data_does_not_keep_a_healthy_one_from_voting() {
         servers.now_ms += 50;
         client.call(&mut servers, 3);
         assert!(!servers.is_quarantined(1), "{} ms", servers.now_ms);
-    }
-    assert_eq!(client.settle(&mut servers), ALL_VOTE);
-}
-
-/// Clients of older versions introduce nobody.
-#[test]
-fn a_first_new_client_does_not_stop_servers_that_restarted_among_older_clients() {
-    let mut servers = start();
-    Client::usual().settle(&mut servers);
-    for restarted in [1, 2] {
-        servers.reboot(restarted);
-        for _ in 0..100 {
-            servers.now_ms += 100;
-            vote_for_older_clients(&mut servers);
-        }
-    }
-    let mut client = Client::usual();
-    for _ in 0..200 {
-        servers.now_ms += 50;
-        vote_for_older_clients(&mut servers);
-        client.call(&mut servers, 3);
-        assert!(!(0..3).any(|server| servers.is_quarantined(server)), "{} ms", servers.now_ms);
     }
     assert_eq!(client.settle(&mut servers), ALL_VOTE);
 }

@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
-use leasehold_proto::{Introduction, JoinReply, JoinRequest, MemberId, Peer, SetRecord};
+use leasehold_proto::{JoinReply, JoinRequest, MemberId, Peer, SetRecord};
 
-use crate::support::{at_ms, id};
+use crate::support::{at_ms, id, in_roster};
 
-/// Servers by address. They follow the library's rules for joining, but without quarantines.
+/// Servers by address. They follow the library's rules for joining, but without quarantines, and all agree on one roster.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Servers {
     pub(crate) servers: BTreeMap<&'static str, JoinReply>,
@@ -52,11 +52,8 @@ impl Servers {
                     server.voter = votes(server, &record);
                 }
             }
-            JoinRequest::Introduce { processes, .. } => {
-                for Introduction { id, process, address } in processes.iter().cloned() {
-                    server.peers.retain(|peer| peer.id != id);
-                    server.peers.push(Peer { id, process, next: None, addresses: Vec::from_iter(address) });
-                }
+            JoinRequest::Locate { id, address, .. } => {
+                server.peers.push(Peer { id: *id, addresses: vec![Arc::clone(address)] });
             }
             JoinRequest::Abandon { set }
                 if server.voter.is_none()
@@ -68,7 +65,7 @@ impl Servers {
             }
             _ => {}
         }
-        server.clone()
+        in_roster(server.clone())
     }
 }
 

@@ -3,12 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use leasehold_proto::membership::carrier::Carrier;
 use leasehold_proto::membership::join::{SetId, SetRecord};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use leasehold_proto::membership::{Membership, MembershipError, NextStep};
 use leasehold_proto::server::store::{Role, Store};
 use leasehold_proto::wire::BatchReply;
-use leasehold_proto::{Action, JoinReply, JoinRequest, LeaseName, Operation, OwnerId, Space};
+use leasehold_proto::{Action, JoinReply, JoinRequest, LeaseName, Operation, OwnerId, Reply, Space};
 
 use crate::support::{at_ms, id};
 
@@ -17,7 +18,7 @@ const BEGIN_US: u64 = 1_800_000_000_000_000;
 /// The wait for the longest TTL of any set.
 pub(crate) const FULL_MS: u64 = 31_300;
 
-fn space() -> Space {
+pub(crate) fn space() -> Space {
     Space { namespace: "lh".to_owned(), database: 0 }
 }
 
@@ -55,7 +56,7 @@ impl Set {
         set
     }
 
-    const fn now_us(&self) -> u64 {
+    pub(crate) const fn now_us(&self) -> u64 {
         BEGIN_US + self.now_ms * 1_000
     }
 
@@ -117,10 +118,40 @@ impl Set {
         self.now_ms += 60_000;
     }
 
-    pub(crate) fn run(&mut self, place: usize, action: Action) {
+    /// Admits the servers, and carries pages for as long as that helps. `between` acts before each call of the carrier.
+    pub(crate) fn catch_up_beside(&mut self, mut between: impl FnMut(&mut Self, &JoinRequest)) {
+        let (mut client, mut carrier) = (self.client(), Carrier::default());
+        self.take_turns(&mut client, 0..600);
+        carrier.follow(&client);
+        // The client's clock has run during those turns.
+        let ahead_ms = 3_000;
+        while !carrier.is_stalled() {
+            let now = at_ms(self.now_ms + ahead_ms);
+            let Some(errand) = carrier.poll_errand(now) else {
+                self.now_ms += 10;
+                continue;
+            };
+            between(self, &errand.request);
+            let reply = self.join(self.listed[errand.endpoint.index()], &errand.request);
+            carrier.handle_reply(now, errand, Some(reply), &client);
+        }
+    }
+
+    pub(crate) fn catch_up(&mut self) {
+        self.catch_up_beside(|_, _| {});
+    }
+
+    pub(crate) fn run(&mut self, place: usize, action: Action) -> Reply {
+        self.run_as(place, "job", 1, action)
+    }
+
+    pub(crate) fn run_as(&mut self, place: usize, name: &str, owner: u128, action: Action) -> Reply {
         let (voter, now_us) = (self.join(place, &JoinRequest::Look).voter.unwrap(), self.now_us());
-        let operation = Operation { name: LeaseName::new("job").unwrap(), owner: OwnerId::new(1), action };
-        self.stores[place].run(&space(), &voter, &[operation], now_us).unwrap();
+        let operation = Operation { name: LeaseName::new(name).unwrap(), owner: OwnerId::new(owner), action };
+        match self.stores[place].run(&space(), &voter, &[operation], now_us).unwrap() {
+            BatchReply::Done { mut replies, .. } => replies.remove(0),
+            BatchReply::NotAdmitted(reason) => panic!("{reason}"),
+        }
     }
 
     pub(crate) fn lock(&mut self, place: usize, ttl_ms: u32) {
@@ -216,6 +247,6 @@ impl Set {
     }
 }
 
-fn address(place: usize) -> Arc<str> {
+pub(crate) fn address(place: usize) -> Arc<str> {
     format!("redis{place}:6379").into()
 }

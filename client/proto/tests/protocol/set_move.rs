@@ -11,14 +11,8 @@ use crate::replies::Servers;
 
 fn record(set: u64, members: &[(&str, u64)], from: &[u64]) -> SetRecord {
     let member = |&(address, id): &(&str, u64)| Member { id: MemberId::new(id), address: address.into() };
-    SetRecord {
-        set: SetId::new(set),
-        ttl_ms: 20_000,
-        members: members.iter().map(member).collect(),
-        from: from.iter().copied().map(SetId::new).collect(),
-        failovers: false,
-        list: None,
-    }
+    let first = SetRecord::first(SetId::new(set), 20_000, members.iter().map(member).collect());
+    SetRecord { from: from.iter().copied().map(SetId::new).collect(), ..first }
 }
 
 /// a, b and c belong to set 1. d and e are new.

@@ -1,6 +1,7 @@
 //! Helpers for these tests: constructors, and permutations.
 
-use leasehold_proto::membership::join::{MemberId, Peer, ProcessId};
+use leasehold_proto::membership::join::{JoinReply, Member, ProcessId};
+use leasehold_proto::membership::roster::{AcceptedRoster, Entry, Roster};
 use leasehold_proto::quorum::EndpointId;
 use leasehold_proto::slots::Slots;
 use leasehold_proto::validity::deadline;
@@ -81,7 +82,6 @@ pub(crate) fn terms(quorum: Quorum, token: u64, ttl_ms: u32) -> LeaseParams {
         granted: T0,
         ttl_ms,
         ttl_ms_max: 30_000,
-        failovers: false,
         reply_timeout_ms: 500,
         round_ns: 0,
         others_ask_elsewhere: false,
@@ -152,7 +152,16 @@ pub(crate) const fn at_ms(ms: u64) -> Moment {
     Moment::from_nanos(ms * 1_000_000)
 }
 
-/// A member with the process of [`JoinReply::blank`](leasehold_proto::JoinReply::blank), as the others know it.
-pub(crate) fn peer(id: u64) -> Peer {
-    Peer { id: MemberId::new(id), process: ProcessId::new(0), next: None, addresses: Vec::new() }
+/// The reply of a member whose process all others count. Each process has the id of its member.
+pub(crate) fn in_roster(reply: JoinReply) -> JoinReply {
+    let entry = |member: &Member| Entry { process: ProcessId::new(member.id.bits()), since: 1 };
+    let roster = reply.record.as_ref().filter(|_| reply.voter.is_some()).map(|record| AcceptedRoster {
+        roster: Roster { epoch: 1, entries: record.members.iter().map(entry).collect() },
+        is_confirmed: true,
+        heard: 0,
+        age_ms: 0,
+        votes_left_ms: None,
+        outlasted_ms: Vec::new(),
+    });
+    JoinReply { process: ProcessId::new(reply.id.bits()), roster: roster.map(Box::new), ..reply }
 }

@@ -176,7 +176,10 @@ fn an_acquire_reads_as_the_library_says() {
     };
     let arguments = Arguments::encode(&space(), VOTER, &[operation]);
     let owner = format!("{:032x}", 0xabc);
-    assert_eq!(texts(&arguments), ["lh@0", VOTER, "a", "job", &owner, "1763806000123457", "2065", "5000"]);
+    assert_eq!(
+        texts(&arguments),
+        ["lh@0", "5e7:1d+", "a", "job", &owner, "1763806000123457", "2065", "5000"]
+    );
 }
 
 #[test]
@@ -196,7 +199,7 @@ fn one_acquire_and_one_release_have_functions_of_their_own() {
         encode(&acquire),
         (
             Function::Acquire,
-            strings(&["lh@0 5e7:1d", "lh:lock:job", &format!("{owner}:7"), "lh:fence:2065", "5000", "0"])
+            strings(&["lh@0 5e7:1d+", "lh:lock:job", &format!("{owner}:7"), "lh:fence:2065", "5000", "0"])
         )
     );
     let granted = vec![Reply::Granted { fence: FencingToken::new(7) }];
@@ -208,14 +211,14 @@ fn one_acquire_and_one_release_have_functions_of_their_own() {
         encode(&wait),
         (
             Function::Acquire,
-            strings(&["lh@0 5e7:1d", "lh:lock:job", &format!("{owner}:7"), "lh:fence:2065", "5000", "6"])
+            strings(&["lh@0 5e7:1d+", "lh:lock:job", &format!("{owner}:7"), "lh:fence:2065", "5000", "6"])
         )
     );
 
     let release = operation(Action::Release);
     assert_eq!(
         encode(&release),
-        (Function::Release, strings(&["lh@0 5e7:1d", "lh:lock:job", &format!("{owner}:")]))
+        (Function::Release, strings(&["lh@0 5e7:1d+", "lh:lock:job", &format!("{owner}:")]))
     );
     let done = BatchReply::Done { server_time_us: None, replies: vec![Reply::Released] };
     assert_eq!(decode_number(0, std::slice::from_ref(&release)), Ok(done));
@@ -312,7 +315,7 @@ fn a_batch_that_did_not_run_says_why() {
     assert_eq!(batch(&[Owned::Int(-1)], 3), Err(WireError));
 }
 
-/// The reply of an endpoint that belongs to a set, as far as library 16 has it.
+/// The reply of an endpoint that belongs to a set.
 fn joined() -> Vec<Owned> {
     let (set, id) = (SetId::new(0xa), MemberId::new(0xb));
     let texts = [format!("{set}:{id}"), id.to_string(), set.to_string(), format!("{id}@10.0.0.1:6379")];
@@ -344,6 +347,10 @@ fn joined() -> Vec<Owned> {
         Owned::text(""),
         Owned::text("it restarted"),
         Owned::Int(0),
+        Owned::Int(1),
+        Owned::text("-"),
+        Owned::text(""),
+        Owned::text(""),
     ]
 }
 
@@ -362,8 +369,11 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
         reply.quarantine,
         Some(Quarantine { left_ms: 20, reason: "it restarted".into(), is_precaution: false })
     );
-    assert_eq!((reply.trouble, reply.lists_locks), (None, false));
-    assert!(decode(&Vec::from_iter(joined().into_iter().chain([Owned::Int(1)]))).unwrap().lists_locks);
+    assert_eq!((reply.trouble, reply.lists_locks, reply.page), (None, true, None));
+    // A later library may put further fields before a page.
+    let page = [Owned::Int(7), Owned::text("page"), Owned::Int(1), Owned::Int(2), Owned::Int(-3)];
+    let page = decode(&Vec::from_iter(joined().into_iter().chain(page))).unwrap().page.unwrap();
+    assert_eq!((page.next, page.sealed, page.complete_ms), (1, 2, -3));
 
     let mut blank = joined();
     blank[2] = Owned::text("");
@@ -416,7 +426,7 @@ fn a_batch_has_complete_keys() {
     let batch = actions.map(|action| Operation { name: name.clone(), owner: OwnerId::new(0), action });
     let (function, arguments) = Arguments::encode_shortest(&space(), VOTER, &batch);
     let words = texts(&arguments).join("|").replace(&"0".repeat(32), "ME");
-    let expected = "lh@0 5e7:1d|XAv|9|lh:lock:job|ME:|lh:lock:job|ME:7|lh:fence:2065|job|ME";
+    let expected = "lh@0 5e7:1d+|XAv|9|lh:lock:job|ME:|lh:lock:job|ME:7|lh:fence:2065|job|ME";
     assert_eq!((function, &*words), (Function::Batch, expected));
     let replies = vec![Reply::Released, Reply::Granted { fence: FencingToken::new(7) }];
     assert_eq!(decode_number(5, &batch[..2]), Ok(BatchReply::Done { server_time_us: Some(5), replies }));
@@ -434,8 +444,8 @@ fn renewals_with_one_ttl_take_the_fast_path() {
     let (fast, general) = ("lh:lock:job|ME:7|lh:fence:2065", "job|ME|7|2065");
     let acquire = "lh:lock:job|ME:6|lh:fence:2065";
     for (batch, expected) in [
-        (&batch[..], format!(" 5e7:1d|QYe|9|{acquire}|8|0|{fast}|{general}|8")),
-        (&batch[1..2], format!(" 5e7:1d|Y|9|{fast}")),
+        (&batch[..], format!(" 5e7:1d+|QYe|9|{acquire}|8|0|{fast}|{general}|8")),
+        (&batch[1..2], format!(" 5e7:1d+|Y|9|{fast}")),
     ] {
         let mut arguments = Arguments::default();
         assert_eq!(arguments.set_shortest(&space(), VOTER, batch), Function::Batch);

@@ -42,6 +42,8 @@ enum Start {
     Failovers,
     /// The same with a confirmed roster, so that the endpoint tells when its votes end.
     Confirmed,
+    /// An ordinary set, to which the endpoint has just returned, and in which it may catch up.
+    Returned,
 }
 
 /// The real server and the store.
@@ -51,8 +53,8 @@ struct Pair {
     incarnation: u64,
     /// The data set that is currently swapped out.
     other_data: Data,
-    /// The ids of each of the two.
-    ids: [(MemberId, ProcessId); 2],
+    /// The last reply of each of the two.
+    replies: [JoinReply; 2],
     /// The voter text of each of the two.
     voters: (String, String),
     /// A connection that listens for some clients.
@@ -70,6 +72,9 @@ struct Counts {
     /// How many keys were compared.
     keys: u64,
     waiting: u64,
+    /// How many calls have got the turn to carry pages, and how many notes were read in pages.
+    copies: u64,
+    notes: usize,
 }
 
 /// A key, its value, and its remaining time.
@@ -96,13 +101,12 @@ impl Pair {
         let listener = listen(&server);
         let mut store = Store::new(1);
         store.listen(listening());
-        let nobody = MemberId::new(0);
         Self {
             server,
             store,
             incarnation: 1,
             other_data: Data::default(),
-            ids: [(nobody, ProcessId::new(0)); 2],
+            replies: [0, 0].map(|id| JoinReply::blank(MemberId::new(id))),
             voters: ("none".to_owned(), "none".to_owned()),
             _listener: listener,
             counts: Counts::default(),
@@ -148,7 +152,7 @@ impl Pair {
                 let voters = if *astray { ("1:1".to_owned(), "1:1".to_owned()) } else { (real, ours) };
                 self.run(&voters, operations);
             }
-            Step::Join(join) => self.join(*join),
+            Step::Join(join) => self.join(join),
             Step::Pass { ms } => self.server.step_clock(i64::from(*ms)).unwrap(),
             Step::Flush => {
                 self.command(&["FLUSHALL"]);
@@ -175,7 +179,7 @@ impl Pair {
                 self.store.set_role(Role::Replica);
                 let voters = self.voters.clone();
                 self.run(&voters, operations);
-                self.join(Join::Look);
+                self.join(&Join::Look);
                 self.command(&["REPLICAOF", "NO", "ONE"]);
                 self.store.set_role(Role::Master);
             }
@@ -217,11 +221,11 @@ impl Pair {
         }
     }
 
-    fn join(&mut self, join: Join) {
+    fn join(&mut self, join: &Join) {
         self.counts.joins += 1;
-        let reply = library::join(&self.server, &join.to(self.ids[0]));
+        let reply = library::join(&self.server, &join.to(&self.replies[0]));
         let now_us = self.now_us();
-        let answer = self.store.join(&space(), &join.to(self.ids[1]), now_us);
+        let answer = self.store.join(&space(), &join.to(&self.replies[1]), now_us);
         let (reply, answer) = match (reply, answer) {
             (Ok(reply), Ok(answer)) => (reply, answer),
             (Err(refusal), Err(ours)) => return assert_eq!(first_word(&refusal), first_word(&ours)),
@@ -235,7 +239,10 @@ impl Pair {
             for entry in roster.iter_mut().flat_map(|accepted| &mut accepted.roster.entries) {
                 entry.process = if entry.process == process { ProcessId::new(0) } else { entry.process };
             }
+            let mut page = reply.page.clone();
+            page.iter_mut().for_each(|page| page.notes.sort());
             JoinReply {
+                page,
                 voter: voter.map(Into::into),
                 id: MemberId::new(0),
                 process: ProcessId::new(0),
@@ -252,9 +259,11 @@ impl Pair {
         };
         assert_eq!(told(&reply), told(&answer), "to {join:?}");
         self.counts.quarantines += u64::from(reply.quarantine.is_some());
-        self.ids = [&reply, &answer].map(|reply| (reply.id, reply.process));
+        self.counts.copies += u64::from(reply.lack.as_ref().is_some_and(|lack| lack.turn_ms == 0));
+        self.counts.notes += reply.page.as_ref().map_or(0, |page| page.notes.len());
         let text = |reply: &JoinReply| reply.voter.as_deref().unwrap_or("none").to_owned();
         self.voters = (text(&reply), text(&answer));
+        self.replies = [reply, answer];
     }
 
     /// Plays a history on an empty endpoint that votes.
@@ -262,15 +271,24 @@ impl Pair {
         // Only a restart ends the locks and tokens of the last history. Every third history is on a cache from its start.
         self.take(&Step::Restart { files: Files::Discard });
         self.take(if history.len().is_multiple_of(3) { &Step::Evict } else { &Step::Flush });
-        let first = Record { set: 1, from: None, ttl_ms: 30_000, failovers: start != Start::Ordinary };
+        let first = Record {
+            set: 1,
+            from: None,
+            ttl_ms: 30_000,
+            failovers: matches!(start, Start::Failovers | Start::Confirmed),
+        };
         self.take(&Step::Join(Join::Forget));
-        self.take(&Step::Join(Join::Accept { record: first, late: false }));
-        self.take(&Step::Join(Join::Start { set: 1, quarantine_ms: 0 }));
-        if start == Start::Confirmed {
-            self.take(&Step::Join(Join::Propose { epoch: 1, since: [1, 1], late: false }));
-            self.take(&Step::Join(Join::Confirm { epoch: 1, wait_ms: None, late: false }));
+        if start == Start::Returned {
+            self.join(&Join::Return { record: first, wait_ms: Some(0), late: false });
+        } else {
+            self.join(&Join::Accept { record: first, late: false });
+            self.join(&Join::Start { set: 1, quarantine_ms: 0 });
         }
-        self.take(&Step::Pass { ms: 32_000 });
+        if matches!(start, Start::Confirmed | Start::Returned) {
+            self.join(&Join::Propose { epoch: 1, since: [1, 1], other: 2, late: false });
+            self.join(&Join::Confirm { epoch: 1, wait_ms: None, rest_ms: 0, heard: 3, late: false });
+        }
+        self.take(&Step::Pass { ms: if start == Start::Returned { 200 } else { 32_000 } });
         history.iter().for_each(|step| self.take(step));
         // Only a reply to a join shows what is in memory.
         self.take(&Step::Join(Join::Look));
@@ -382,7 +400,8 @@ fn the_store_and_the_library_say_the_same_and_keep_the_same() {
     let found = FileFailurePersistence::Direct("tests/proptest-regressions/differential.txt");
     let config = Config { cases, failure_persistence: Some(Box::new(found)), ..Config::default() };
     let outcome = TestRunner::new(config).run(&prop::collection::vec(step(), 1..STEPS_MAX), |history| {
-        let start = [Start::Ordinary, Start::Failovers, Start::Ordinary, Start::Confirmed][history.len() % 4];
+        let start = [Start::Ordinary, Start::Failovers, Start::Returned, Start::Confirmed, Start::Returned]
+            [history.len() % 5];
         pair.borrow_mut().play(start, &history);
         Ok(())
     });
@@ -391,7 +410,7 @@ fn the_store_and_the_library_say_the_same_and_keep_the_same() {
     }
     let counts = &pair.borrow().counts;
     println!("{counts:#?}");
-    assert!(counts.grants > 0 && counts.keys > 0);
+    assert!(counts.grants > 0 && counts.keys > 0 && counts.copies > 0 && counts.notes > 0, "{counts:?}");
     assert!(counts.waiting > 0 && counts.quarantines > 0 && counts.joins > counts.quarantines, "{counts:?}");
 }
 

@@ -1,9 +1,10 @@
 //! The steps of a history, and how they are drawn.
 
-use leasehold_proto::membership::roster::{self, Roster};
+use leasehold_proto::membership::page::{CarriedPage, LAST_CURSOR, Note, NoteKind, Page};
+use leasehold_proto::membership::roster::{self, Confirmation, Roster};
 use leasehold_proto::{
-    Action, FencingToken, Introduction, JoinRequest, LeaseName, Member, MemberId, Operation, OwnerId,
-    ProcessId, SetId, SetRecord, Space,
+    Action, FencingToken, JoinReply, JoinRequest, LeaseName, Member, MemberId, Operation, OwnerId, ProcessId,
+    SetId, SetRecord, Space,
 };
 use leasehold_test_servers::Data as Files;
 use proptest::prelude::{Just, Strategy, any, prop, prop_oneof};
@@ -53,7 +54,7 @@ pub(super) enum Step {
 }
 
 /// A request to join, without the ids that each of the two has drawn.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Join {
     Look,
     Accept {
@@ -75,16 +76,26 @@ pub(super) enum Join {
     Distrust {
         set: u64,
     },
-    Introduce {
-        set: u64,
+    Locate {
         member: u64,
         process: u64,
-        named: bool,
     },
-    Hold {
-        quarantine_ms: u32,
-        late: bool,
+    Replace {
+        member: u64,
+        generation: u32,
+        host: u64,
     },
+    TakeTurn,
+    ReadPage {
+        cursor: u32,
+    },
+    /// A page from the other member of the endpoint's last roster.
+    WritePage {
+        cursor: u32,
+        wait_ms: u64,
+        page: Page,
+    },
+    Loaded,
     Leave {
         late: bool,
     },
@@ -92,11 +103,14 @@ pub(super) enum Join {
     Propose {
         epoch: u32,
         since: [u32; 2],
+        other: u64,
         late: bool,
     },
     Confirm {
         epoch: u32,
         wait_ms: Option<u64>,
+        rest_ms: u64,
+        heard: u16,
         late: bool,
     },
     DeclareNew,
@@ -117,23 +131,18 @@ impl Record {
     fn whole(self) -> SetRecord {
         let member = |id| Member { id: MemberId::new(id), address: format!("10.0.0.{id}:6379").into() };
         let from = self.from.map(SetId::new).into_iter().collect();
-        SetRecord {
-            set: SetId::new(self.set),
-            ttl_ms: self.ttl_ms,
-            members: vec![member(1), member(2)],
-            from,
-            failovers: self.failovers,
-            list: None,
-        }
+        let first = SetRecord::first(SetId::new(self.set), self.ttl_ms, vec![member(1), member(2)]);
+        SetRecord { from, failovers: self.failovers, ..first }
     }
 }
 
 impl Join {
-    /// The request for an endpoint with this id and process.
-    pub(super) fn to(self, (id, process): (MemberId, ProcessId)) -> JoinRequest {
+    /// The request for the endpoint whose last reply this was.
+    pub(super) fn to(&self, last: &JoinReply) -> JoinRequest {
+        let JoinReply { id, process, .. } = *last;
         let now = |late| if late { MemberId::new(9) } else { id };
         let running = |late| if late { ProcessId::new(9) } else { process };
-        match self {
+        match *self {
             Self::Look => JoinRequest::Look,
             Self::Accept { record, late } => JoinRequest::Accept { id: now(late), record: record.whole() },
             Self::Return { record, wait_ms, late } => {
@@ -142,23 +151,40 @@ impl Join {
             Self::Start { set, quarantine_ms } => JoinRequest::Start { set: SetId::new(set), quarantine_ms },
             Self::Abandon { set } => JoinRequest::Abandon { set: SetId::new(set) },
             Self::Distrust { set } => JoinRequest::Distrust { set: SetId::new(set) },
-            Self::Introduce { set, member, process, named } => {
-                let address = named.then(|| format!("{process}|é.example:1").into());
-                let (id, process) = (MemberId::new(member), ProcessId::new(process));
-                let processes = vec![Introduction { id, process, address }];
-                JoinRequest::Introduce { set: SetId::new(set), processes }
+            Self::Locate { member, process } => JoinRequest::Locate {
+                id: MemberId::new(member),
+                process: ProcessId::new(process),
+                address: format!("{process}|é.example:1").into(),
+            },
+            Self::Replace { member, generation, host } => {
+                let member = Member { id: MemberId::new(member), address: format!("%{host}:1").into() };
+                JoinRequest::Replace { set: SetId::new(1), member, generation }
             }
-            Self::Hold { quarantine_ms, late } => JoinRequest::Hold { process: running(late), quarantine_ms },
+            Self::TakeTurn => JoinRequest::TakeTurn,
+            Self::ReadPage { cursor } => JoinRequest::ReadPage { cursor },
+            Self::WritePage { cursor, wait_ms, ref page } => {
+                let entries = last.roster.as_ref().map(|own| own.roster.entries.clone()).unwrap_or_default();
+                JoinRequest::WritePage(Box::new(CarriedPage {
+                    source: entries.last().map_or(process, |entry| entry.process),
+                    entries,
+                    cursor,
+                    asked_us: last.server_time_us,
+                    wait_ms,
+                    barred: vec![ProcessId::new(4)],
+                    page: page.clone(),
+                }))
+            }
+            Self::Loaded => JoinRequest::Loaded { process },
             Self::Leave { late } => JoinRequest::Leave { process: running(late) },
-            Self::Propose { epoch, since, late } => {
-                let entries = [running(late), ProcessId::new(2)].into_iter().zip(since);
+            Self::Propose { epoch, since, other, late } => {
+                let entries = [running(late), ProcessId::new(other)].into_iter().zip(since);
                 JoinRequest::Propose(Roster {
                     epoch,
                     entries: entries.map(|(process, since)| roster::Entry { process, since }).collect(),
                 })
             }
-            Self::Confirm { epoch, wait_ms, late } => {
-                JoinRequest::Confirm { process: running(late), epoch, wait_ms }
+            Self::Confirm { epoch, wait_ms, rest_ms, heard, late } => {
+                JoinRequest::Confirm(Confirmation { process: running(late), epoch, wait_ms, rest_ms, heard })
             }
             Self::DeclareNew => JoinRequest::DeclareNew,
             Self::Recall => JoinRequest::Recall,
@@ -237,6 +263,25 @@ fn text() -> impl Strategy<Value = String> {
     prop::sample::select(texts)
 }
 
+fn page() -> impl Strategy<Value = Join> {
+    let kind = prop::sample::select(b"llllvjr").prop_map(|letter| NoteKind::of(letter).unwrap());
+    let left_ms = prop::sample::select(vec![0, 3_000, 25_000, 90_000]);
+    let note = (kind, operation(), left_ms).prop_map(|(kind, Operation { name, owner, .. }, left_ms)| {
+        let name = if kind == NoteKind::Revocation { owner.to_string() } else { name.key().to_string() };
+        Note { kind, name, text: format!("{owner}:9"), left_ms }
+    });
+    let cursor = |last| prop::sample::select(vec![0, 0, last]);
+    let sealed = prop::sample::select(vec![9, 1_800_000_000_000_001]);
+    let times = (prop::sample::select(vec![0, 0, 9_000]), prop::sample::select(vec![-9_000, 4_000, 90_000]));
+    (cursor(7), cursor(LAST_CURSOR), sealed, times, prop::collection::vec(note, 0..6)).prop_map(
+        |(cursor, next, sealed, (wait_ms, complete_ms), notes)| Join::WritePage {
+            cursor,
+            wait_ms,
+            page: Page { next, sealed, complete_ms, notes },
+        },
+    )
+}
+
 fn join() -> impl Strategy<Value = Join> {
     let set = || prop::sample::select(vec![1u64, 1, 1, 2]);
     let ttl_ms = prop::sample::select(vec![30_000, 30_000, 12_000]);
@@ -253,15 +298,17 @@ fn join() -> impl Strategy<Value = Join> {
             .prop_map(|(set, quarantine_ms)| Join::Start { set, quarantine_ms }),
         1 => set().prop_map(|set| Join::Abandon { set }),
         1 => set().prop_map(|set| Join::Distrust { set }),
-        6 => (set(), 1..4u64, 1..4u64, any::<bool>()).prop_map(|(set, member, process, named)| {
-            Join::Introduce { set, member, process, named }
-        }),
-        1 => (prop::sample::select(vec![1_000, 90_000]), late())
-            .prop_map(|(quarantine_ms, late)| Join::Hold { quarantine_ms, late }),
+        3 => (1..4u64, 1..4u64).prop_map(|(member, process)| Join::Locate { member, process }),
+        2 => (1..4u64, 1..3u32, 1..3u64).prop_map(|(member, generation, host)| Join::Replace { member, generation, host }),
+        3 => Just(Join::TakeTurn),
+        8 => prop::sample::select(vec![0, 0, 1_000, 3_000, LAST_CURSOR]).prop_map(|cursor| Join::ReadPage { cursor }),
+        24 => page(),
+        1 => Just(Join::Loaded),
         1 => late().prop_map(|late| Join::Leave { late }),
-        8 => (epoch(), [epoch(), epoch()], late()).prop_map(|(epoch, since, late)| Join::Propose { epoch, since, late }),
-        4 => (epoch(), wait_ms(), late())
-            .prop_map(|(epoch, wait_ms, late)| Join::Confirm { epoch, wait_ms, late }),
+        8 => (epoch(), [0..4_u32, 0..4_u32], 2..5u64, late())
+            .prop_map(|(epoch, since, other, late)| Join::Propose { epoch, since, other, late }),
+        6 => (epoch(), wait_ms(), 0..40_000_u64, 1..4_u16, late())
+            .prop_map(|(epoch, wait_ms, rest_ms, heard, late)| Join::Confirm { epoch, wait_ms, rest_ms, heard, late }),
         3 => Just(Join::DeclareNew),
         1 => Just(Join::Recall),
         2 => Just(Join::Withdraw),
@@ -275,7 +322,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         40 => (operations(), prop::bool::weighted(0.05))
             .prop_map(|(operations, astray)| Step::Run { operations, astray }),
-        16 => join().prop_map(Step::Join),
+        24 => join().prop_map(Step::Join),
         15 => prop::sample::select(vec![10, 10, 700, 4_000, 11_000, 32_000]).prop_map(|ms| Step::Pass { ms }),
         1 => Just(Step::Flush),
         2 => Just(Step::Evict),

@@ -59,8 +59,6 @@ pub(crate) struct Server {
     hand_overs: HandOvers,
     /// Whether a function has been called since the process started.
     is_settled: bool,
-    /// When the last new process that it was told of takes its member's place.
-    pub(crate) successor_at: At,
     /// The old primary, while it still serves some hosts.
     old: Option<split::OldPrimary>,
     /// The data of a replica whose link is down.
@@ -94,7 +92,6 @@ impl Server {
             listeners: BTreeSet::new(),
             hand_overs: HandOvers::default(),
             is_settled: false,
-            successor_at: At(0),
             old: None,
             replica: None,
         }
@@ -318,9 +315,6 @@ impl Server {
                     Some(mutation) => self.join_mutated(mutation, request, time_us),
                     None => self.store.join(&self.space, request, time_us),
                 };
-                for (_, left_ms) in reply.iter().flat_map(|reply| &reply.peers).filter_map(|peer| peer.next) {
-                    self.successor_at = self.successor_at.max(now.plus_ms(left_ms));
-                }
                 Answer::Join(reply.map_err(|reason| CallError::refusal(&reason)))
             }
             Ask::Run { .. } if !self.knows_library => return Answer::Run(Err(CallError::NoLibrary)),

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use leasehold_proto::FencingToken;
+use leasehold_proto::membership::roster::{Confirmation, Entry};
 use leasehold_proto::server::store::Votes;
 use leasehold_proto::validity::drift_ns;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
-use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord};
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Member, ProcessId};
 
 use super::Server;
 use crate::mutation::SimMutation;
@@ -36,12 +37,12 @@ impl Server {
         let request = &self.hastened(mutation, request);
         let mut reply = self.store.join(&self.space, request, time_us)?;
         if mutation == SimMutation::ProcessesUnknown {
-            reply.peers = Vec::new();
+            reply = with_members_as_processes(reply);
         }
         if let Some(accepted) = reply.roster.as_mut().filter(|_| mutation == SimMutation::VotesUnnamed) {
             accepted.votes_left_ms = Some(0);
         }
-        if mutation == SimMutation::ConfirmedVotesAtOnce && matches!(request, JoinRequest::Confirm { .. }) {
+        if mutation == SimMutation::ConfirmedVotesAtOnce && matches!(request, JoinRequest::Confirm(_)) {
             self.store.set_quarantined_until_us(&self.space, before_us);
         } else if !self.shorten_quarantine(mutation, before_us, time_us) {
             return Ok(reply);
@@ -56,7 +57,7 @@ impl Server {
             (SimMutation::ReturnIgnoresQuarantines, JoinRequest::Return { wait_ms, .. }) => {
                 *wait_ms = Some(0);
             }
-            (SimMutation::SuccessorTrustsRecord, JoinRequest::Confirm { wait_ms, .. }) => {
+            (SimMutation::SuccessorTrustsRecord, JoinRequest::Confirm(Confirmation { wait_ms, .. })) => {
                 let ttl_ms = self.membership().map_or(0, |(record, _)| u64::from(record.ttl_ms));
                 *wait_ms = Some(wait_ms.unwrap_or(u64::MAX).min(ttl_ms * 101 / 100 + 1_000));
             }
@@ -289,4 +290,16 @@ fn shortened(mutation: SimMutation, operation: &Operation) -> Operation {
         *ttl_ms = ttl_ms.saturating_sub(drift_ms).max(1);
     }
     operation
+}
+
+/// The reply as if a member had only ever one process.
+fn with_members_as_processes(mut reply: JoinReply) -> JoinReply {
+    let entry = |member: &Member| Entry { process: ProcessId::new(member.id.bits()), since: 1 };
+    if let Some((accepted, record)) =
+        reply.roster.as_mut().zip(reply.record.as_ref().filter(|own| !own.failovers))
+    {
+        accepted.roster.entries = record.members.iter().map(entry).collect();
+        reply.process = ProcessId::new(reply.id.bits());
+    }
+    reply
 }

@@ -223,9 +223,8 @@ impl World<'_> {
         let is_alone = self.busy[name].newest <= called
             && self.busy[name].count <= 1
             && !self.was_taken_late(name, called);
-        // After a failover, the attempt that learns of it may have begun with the old primary.
-        let is_mixed = self.plan.failovers
-            && matches!(refusal, Refusal::Attempt { replies, .. } if replies.contains(&Some(Reply::Contradicted)));
+        // The attempt that learns of a new process may have begun with the old one.
+        let is_mixed = matches!(refusal, Refusal::Attempt { replies, .. } if replies.contains(&Some(Reply::Contradicted)));
         if due != 0 && is_alone && !is_mixed && self.was_well(host, called) && well >= needed {
             let what = format!(
                 "name {name} was free and a majority healthy at {called}, but host {host} was refused: {refusal:?}"
@@ -386,13 +385,10 @@ impl World<'_> {
         let Some(turn) = self.probing.take() else {
             return;
         };
-        let asked_at = self.now.minus_ms(PROBE_WAIT_MS);
-        let is_early = !self.majority_votes()
-            || self.now < self.operator.changed_at.plus_ms(QUIET_MS)
-            || self.servers.iter().any(|server| asked_at < server.successor_at);
+        let is_early = !self.majority_votes() || self.now < self.operator.changed_at.plus_ms(QUIET_MS);
         if *asked != AcquireOutcome::Granted && is_early && self.probes_put_off < self.hosts.len() {
-            // An operator needed long to repair the set. Or this request has just revealed an old step of a clock, or
-            // that a late message named a process that is gone. Wait for the resulting quarantine.
+            // An operator needed long to repair the set. Or this request has just revealed an old step of a clock.
+            // Wait for the resulting quarantine.
             self.probes_put_off += 1;
             self.meet(Situation::QuietPhaseTooShort);
             self.queue.plan(self.now.plus_ms(QUIET_MS), Event::Calm(CalmStage::Probe { turn }));

@@ -77,7 +77,7 @@ impl World<'_> {
         for (endpoint, reply) in membership.quorum().ids().zip(replies) {
             membership.handle_join(now, now, endpoint, JoinRequest::Look, reply);
         }
-        membership.undisputed(now).len() >= membership.quorum().majority()
+        membership.undisputed().len() >= membership.quorum().majority()
     }
 
     /// Checks a successful renewal round that began at `t0`.

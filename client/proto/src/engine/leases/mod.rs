@@ -111,7 +111,6 @@ impl Leases {
             granted: cx.now,
             ttl_ms: subject.ttl_ms,
             ttl_ms_max: cx.links.ttl_ms_longest(),
-            failovers: cx.links.is_for_failovers(),
             reply_timeout_ms: subject.timeout_ms,
             round_ns: cx.timing.round_ns(subject.timeout_ms, distances.majority_ns()),
             others_ask_elsewhere: !distances.is_even(cx.now),

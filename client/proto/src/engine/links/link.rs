@@ -41,8 +41,8 @@ const RELEASE_RETRY_MS: u64 = 100;
 const RELEASED_LEN_MAX: usize = 1_024;
 /// The most requests in a batch to a silent endpoint. If it is overloaded, a full one would time out again.
 const PROBE_LEN_MAX: usize = 8;
-/// How often an idle client asks each member of a set for failovers.
-const IDLE_CHECK_MS: u64 = 5_000;
+/// How often an idle client asks each member of a set for failovers, so that a successor votes within a second.
+const IDLE_CHECK_MS: u64 = 500;
 /// Why a request that is no longer wanted was not sent.
 const NEEDLESS: &str = "nobody waits for it any more";
 
@@ -72,6 +72,8 @@ pub(super) struct Link {
     clock: Option<(Moment, u64)>,
     /// When a lease last could not wait for a reply.
     doubted_at: Moment,
+    /// When the endpoint last contradicted the votes of others.
+    contradicted_at: Option<Moment>,
     /// The silence that was last reported.
     silence: Silence,
     /// Whether the endpoint refused the last request for a lock, as it does while its memory or its disk is full.
@@ -94,6 +96,7 @@ impl Link {
             alarm: 0,
             clock: None,
             doubted_at: Moment::default(),
+            contradicted_at: None,
             silence: Silence::Over,
             is_refusing: false,
             lacks_right: false,
@@ -229,7 +232,7 @@ impl Link {
     }
 
     /// When to ask a member that nothing else asks. A failover may leave the connection open, and the replica answers
-    /// pings. Its successor's quarantine would then begin only when somebody needs a lease.
+    /// pings. Its successor would then catch up only when somebody needs a lease.
     fn idle_check_at(&self, common: &Common) -> Option<Moment> {
         let is_checked =
             common.membership.is_for_failovers() && !self.calls.has_batches() && self.is_responsive();
@@ -316,7 +319,7 @@ impl Link {
         Some(call)
     }
 
-    const fn call(&self, common: &mut Common, ask: Ask) -> Call {
+    pub(super) const fn call(&self, common: &mut Common, ask: Ask) -> Call {
         common.last_call.0 += 1;
         let timeout_ms = common.request_timeout_ms;
         Call { id: common.last_call, endpoint: self.id, epoch: self.session.epoch(), timeout_ms, ask }
@@ -334,6 +337,38 @@ impl Link {
         for request in self.queue.remove(is_refused) {
             self.give_up(now, common, requesters, request, reply.clone());
         }
+    }
+
+    /// Refuses the requests of the rounds so far, except those of attempts, which keep the votes apart themselves.
+    pub(super) fn handle_contradiction(
+        &mut self,
+        now: Moment,
+        common: &mut Common,
+        requesters: &impl Requesters,
+    ) {
+        self.contradicted_at = Some(now);
+        self.refuse_queued(now, common, requesters, |request| !request.is_of_attempt(), &Reply::Contradicted);
+    }
+
+    /// Checks the reply to a call that was made beside the session, over the connection `epoch`. Returns whether it counts.
+    pub(super) fn handle_errand(
+        &mut self,
+        now: Moment,
+        common: &mut Common,
+        (sent, epoch): (Moment, Option<u64>),
+        reply: &JoinReply,
+    ) -> bool {
+        if epoch != self.session.epoch() {
+            return false;
+        }
+        let Common { membership, clock_alarm, request_timeout_ms, .. } = common;
+        self.session.handle_time(sent, now, Some(reply.server_time_us), *request_timeout_ms, clock_alarm);
+        if membership.reply(self.id).is_some_and(|known| known.voter != reply.voter)
+            && !self.session.is_joining()
+        {
+            self.session.handle_change(now, membership);
+        }
+        self.session.is_trusted()
     }
 
     /// Gives up on a request that was not sent or got no reply. A release is also kept until the
@@ -420,7 +455,14 @@ impl Link {
         answer: Result<BatchReply, CallError>,
     ) -> Option<(Vec<QueuedRequest>, Reply)> {
         // A second result of one call does nothing.
-        let Flight { sent, epoch, requests, .. } = self.calls.end_batch(call)?;
+        let Flight { sent, epoch, mut requests, .. } = self.calls.end_batch(call)?;
+        // A call over an earlier connection may end after a contradiction, and must not be repeated beyond it.
+        if self.contradicted_at.is_some_and(|at| sent < at) {
+            let votes = requests.iter_mut().filter(|request| request.operation.action != Action::Release);
+            votes
+                .filter(|request| !request.is_of_attempt())
+                .for_each(|request| request.failed_sends = REFUSALS_MAX);
+        }
         let is_current = epoch == self.session.epoch();
         match &answer {
             _ if !is_current => {}

@@ -4,11 +4,12 @@
 //! * `link`: one endpoint, with its `session` (whether it may be asked), its `request_queue` (in which order), and its
 //!   `calls` (when), which measure its `round_trip`. `replies`: what it makes of them.
 //! * `distances`: which endpoints to ask first. `dials`: which connections are worth waiting for. `roll_call`: whether a
-//!   small set may grant leases. `gate`: whether a listed set may be asked.
+//!   small set may grant leases. `gate`: whether a listed set may be asked. `errands`: the calls by which a new process catches up.
 
 mod calls;
 mod dials;
 mod distances;
+mod errands;
 mod gate;
 mod link;
 mod replies;
@@ -26,6 +27,7 @@ use std::sync::Arc;
 
 use self::dials::Dials;
 use self::distances::Distances;
+use self::errands::Errands;
 use self::gate::Gate;
 use self::link::{Common, Link};
 use self::request::QueuedRequest;
@@ -54,6 +56,7 @@ pub(super) struct Links {
     common: Common,
     dials: Dials,
     roll_call: RollCall,
+    errands: Errands,
     /// The endpoints that were responsive at the last check.
     were_responsive: EndpointSet,
     ttl_ms_max: u32,
@@ -125,10 +128,6 @@ impl Links {
         let until = |link: &Link| self.common.membership.quarantined_until(link.id());
         let ends = self.links.iter().map(until);
         ends.filter(|&end| self.is_majority(|link| until(link) <= end)).min().unwrap_or_default()
-    }
-
-    pub(super) fn is_for_failovers(&self) -> bool {
-        self.common.membership.is_for_failovers()
     }
 
     /// Whether these votes may grant a lease. The set may have turned out to be small, or to have more members than this
@@ -255,6 +254,7 @@ impl Links {
                 request_timeout_ms: params.request_timeout_ms,
             },
             roll_call: RollCall::new(params.connect_timeout_ms),
+            errands: Errands::default(),
             were_responsive: EndpointSet::EMPTY,
             ttl_ms_max: params.ttl_ms_max,
             connect_timeout_ms: params.connect_timeout_ms,
@@ -343,9 +343,19 @@ impl Links {
         call: CallId,
         answer: Result<JoinReply, CallError>,
     ) -> Option<Joined> {
+        if self.errands.has(call) {
+            self.errands.handle_answer(
+                now,
+                &mut self.links[endpoint.index()],
+                &mut self.common,
+                call,
+                answer,
+            );
+            return None;
+        }
         let (generation, ttl_ms) = (self.common.membership.generation(), self.ttl_ms_longest());
         self.links[endpoint.index()].handle_join(now, &mut self.common, call, answer).then(|| Joined {
-            contradicted: self.common.membership.contradicted_by(now, endpoint),
+            contradicted: self.common.membership.contradicted(),
             replaced_ttl_ms: (generation != self.common.membership.generation()).then_some(ttl_ms),
         })
     }
@@ -373,14 +383,13 @@ impl Links {
         requesters: &impl Requesters,
         endpoint: EndpointId,
     ) {
-        let is_of_no_attempt = |request: &QueuedRequest| !matches!(request.reply_to, ReplyTo::Attempt(_));
-        let link = &mut self.links[endpoint.index()];
-        link.refuse_queued(now, &mut self.common, requesters, is_of_no_attempt, &Reply::Contradicted);
+        self.links[endpoint.index()].handle_contradiction(now, &mut self.common, requesters);
     }
 
     /// Handles a possible change of who votes. Returns whether another set may have granted the same names as this one.
     pub(super) fn follow_membership(&mut self, now: Moment, events: &mut Events) -> bool {
         self.links.iter_mut().for_each(|link| link.follow_membership(now, &self.common, events));
+        self.errands.follow(&self.common.membership);
         let created = self.common.membership.poll_created();
         events.extend(created.map(|(members, was_declared)| Event::SetCreated { members, was_declared }));
         let finding = self.roll_call.follow(now, &self.common.membership);
@@ -429,7 +438,8 @@ impl Links {
     }
 
     pub(super) fn poll_call(&mut self, now: Moment, requesters: &impl Requesters) -> Option<Call> {
-        (0..self.links.len()).find_map(|index| self.poll_call_to(now, requesters, index))
+        let call = (0..self.links.len()).find_map(|index| self.poll_call_to(now, requesters, index));
+        call.or_else(|| self.errands.poll_call(now, &self.links, &mut self.common))
     }
 
     fn poll_call_to(&mut self, now: Moment, requesters: &impl Requesters, index: usize) -> Option<Call> {
@@ -475,7 +485,11 @@ impl Links {
 
     /// When a call is due, or times out.
     pub(super) fn call_timeout(&self) -> Option<Moment> {
-        self.links.iter().filter_map(|link| link.poll_timeout(&self.common)).min()
+        self.links
+            .iter()
+            .filter_map(|link| link.poll_timeout(&self.common))
+            .chain(self.errands.poll_timeout())
+            .min()
     }
 
     /// When the client stops waiting for silent endpoints: in a roll call, or for a renewal.

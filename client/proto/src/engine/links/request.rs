@@ -72,6 +72,10 @@ pub(super) struct QueuedRequest {
 }
 
 impl QueuedRequest {
+    pub(super) const fn is_of_attempt(&self) -> bool {
+        matches!(self.reply_to, ReplyTo::Attempt(_))
+    }
+
     /// Whether the request is too late to be useful. A release never is: a grace lock, or a lock extended by
     /// an earlier request, may last longer.
     pub(super) fn is_outlived(&self, now: Moment) -> bool {

@@ -87,8 +87,12 @@ impl Session {
 
     /// Whether a batch could be sent at once.
     pub(super) const fn is_open(&self) -> bool {
-        let is_free = self.joining.is_none() && self.doubt_until.is_none() && !self.is_distrusted;
-        self.is_up() && is_free && self.voter().is_some()
+        self.is_up() && self.joining.is_none() && self.is_trusted() && self.voter().is_some()
+    }
+
+    /// Whether nothing speaks against the endpoint's clock.
+    pub(super) const fn is_trusted(&self) -> bool {
+        self.doubt_until.is_none() && !self.is_distrusted
     }
 
     /// Whether a connection is open.
@@ -233,6 +237,9 @@ impl Session {
             self.doubt_until = None;
             self.failure = None;
             self.unanswered = None;
+        }
+        if matches!(connection, Connection::Down(_)) {
+            membership.handle_down(now, self.endpoint);
         }
         self.connection = connection;
         is_new

@@ -158,7 +158,7 @@ impl World {
         let members = set.iter().copied().map(member).collect();
         let record =
             set.first().map(|&first| SetRecord::first(SetId::new(first), 30_000, members)).map(self.record);
-        JoinReply {
+        crate::support::in_roster(JoinReply {
             server_time_us: self.now.as_nanos() / 1_000,
             voter: record.is_some().then(|| "voter".into()),
             record,
@@ -167,9 +167,8 @@ impl World {
                 reason: "it lost its data".into(),
                 is_precaution: false,
             }),
-            peers: set.iter().copied().map(crate::support::peer).collect(),
             ..JoinReply::blank(MemberId::new(endpoint.index() as u64 + 1))
-        }
+        })
     }
 
     fn has_released(&self, endpoint: EndpointId) -> bool {

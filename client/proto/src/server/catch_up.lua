@@ -1,0 +1,105 @@
+-- luacheck: globals take_turn write_page lack_text space has_voted
+-- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
+-- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job ALL_HEARD LAST_CURSOR LATE_US process_of bar shut_out_old_clients
+--
+-- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
+-- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
+--   cursors         the next page of each member
+--   turn_us         when another client may carry pages
+--   wait_until_us   the end of the others' quarantines, which cover what they have forgotten themselves
+--   doubt_us        since when all of them have had every record of a job
+--
+-- A copy is an ordinary lock. If another owner has the lock, the copy takes the place of the grace lock: see locks.lua.
+
+local TURN_US = 200000  -- how long a client may carry pages alone, without progress
+local LOCK, REVOCATION, START = byte('lvj', 1, 3)
+
+local has_turn = false -- whether the current call has got the turn
+
+local function may_copy()
+  return space.lack and space.roster and space.roster.is_confirmed and may_lock_all(space)
+end
+
+local function give_turn()
+  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + LATE_US
+end
+
+function take_turn()
+  if may_copy() and now_us >= space.lack.turn_us then give_turn() end
+end
+
+-- Returns whether there was room.
+local function copy_lock(lock, holder, end_us)
+  local owner = sub(holder, 1, 32)
+  if note_on(space.released, owner) then return true end
+  local held, held_us = note_on(space.locks, lock)
+  if held and is_owned(held, owner) then
+    if end_us > held_us then set_note(space.locks, lock, held, end_us) end
+    return true
+  end
+  if why_full() then return false end
+  local graced, grace_us = note_on(space.graces, lock)
+  if held or graced == owner then
+    set_note(space.graces, lock, (graced or owner) == owner and owner or SEVERAL, max(end_us, grace_us or 0))
+  else
+    set_note(space.locks, lock, holder, end_us)
+  end
+  space.has_copies = true
+  return true
+end
+
+-- Of two records, the one that lasts longer is the newer. Returns whether there was room.
+local function copy_note(name, text, left_ms)
+  local kind, rest = byte(name), sub(name, 2)
+  has_voted[space.name] = true -- its set has
+  -- The added millisecond makes up for the rounding of both clocks.
+  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + (min(left_ms, space.ttl_ms) + 1) * 1000) end
+  if kind == REVOCATION then
+    set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
+  elseif kind == START then
+    local _, own_ms = read_job(space.last_start .. rest)
+    if left_ms > (own_ms or 0) then write_job(space.last_start .. rest, text, left_ms) end
+  elseif left_ms > max(call('PTTL', space.last_run .. rest), 0) then
+    call('SET', space.last_run .. rest, text, 'PX', format('%.0f', left_ms))
+  end
+  return true
+end
+
+-- The process's own wait and its own doubt suffice without any copy, so catching up never prolongs them.
+local function finish(lack)
+  space.quarantine_until_us = max(space.firm_until_us, min(space.quarantine_until_us, lack.wait_until_us))
+  space.doubt_us = min(space.doubt_us, lack.doubt_us)
+  space.roster.heard, space.lack, space.copying_until_us, space.view = ALL_HEARD, nil, 0, space.view + 1
+  write_record()
+end
+
+-- Takes `write SOURCE ENTRIES CURSOR ASKED_US WAIT_MS BARRED NEXT SEALED DOUBT_MS NOTES...`, from the second argument on. SOURCE is the
+-- process that has served the page at CURSOR, and ENTRIES its roster. This server's clock showed ASKED_US before the page was read.
+function write_page(arguments)
+  local source, entries, cursor, asked_us, wait_ms, barred, next_cursor, sealed, doubt_ms = unpack(arguments, 3, 11)
+  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > LATE_US then return end
+  local lack, from = space.lack, nil
+  for at, entry in ipairs(space.roster.entries) do
+    if process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
+  end
+  if not from or tonumber(cursor) == LAST_CURSOR then return end
+  shut_out_old_clients()
+  raise_floor(tonumber(sealed))
+  for at = 12, #arguments - 2, 3 do
+    if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
+  end
+  for process in gmatch(barred, '%x+') do bar(process) end
+  -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.
+  if tonumber(wait_ms) > 0 then lack.wait_until_us = max(lack.wait_until_us, now_us + wait_ms * 1000) end
+  lack.cursors[from], lack.doubt_us = tonumber(next_cursor), max(lack.doubt_us, now_us - doubt_ms * 1000)
+  give_turn()
+  if min(unpack(lack.cursors)) == LAST_CURSOR then finish(lack) end
+end
+
+-- Returns MS CURSOR,... or an empty text if this process lacks nothing. MS is 0 if the caller has the turn, and else when to ask for it.
+function lack_text()
+  local lack, is_callers = space.lack, has_turn
+  has_turn = false
+  if not lack then return '' end
+  return format('%d %s', is_callers and 0 or max(math.ceil((lack.turn_us - now_us) / 1000), 1), concat(lack.cursors, ','))
+end
