@@ -80,25 +80,27 @@ local function is_forbidden(failure)
   return find(failure.err, 'user executing the script', 1, true) or find(failure.err, 'ACL failure', 1, true)
 end
 
-local NOBODY, member_ids, read_peers, peers_text, add_address, generation_of, draw_process, readdress
+local Members
 do -- addresses.lua
--- luacheck: globals NOBODY member_ids read_peers peers_text add_address generation_of draw_process readdress space
+-- luacheck: globals Members space
 -- luacheck: read globals match gmatch format concat sub random_id
 --
 -- What a record says of the members besides their ids.
 --   peers      in an ordinary set: each other member's last known process, and the further addresses by which clients reach it
 --   replaced   for each member that an operator has given another server, how often: its generation
 
-NOBODY = '0000000000000000' -- in place of a process
+Members = {}
+
+Members.NOBODY = '0000000000000000' -- in place of a process
 local ADDRESSES_MAX = 8 -- how many addresses to remember for each member
 
-function member_ids()
+function Members.ids()
   local ids = {}
   for id in gmatch(space.members, '(%x+)@') do ids[#ids + 1] = id end
   return ids
 end
 
-function read_peers(text)
+function Members.read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
     local peer = {process = process, addresses = {}}
@@ -109,14 +111,14 @@ function read_peers(text)
 end
 
 -- Returns ID:PROCESS:ADDRESS|...,... sorted by id, or `-` if there are no peers. `process_text` gives a peer's PROCESS.
-function peers_text(process_text)
+function Members.peers_text(process_text)
   local texts = {}
   for id, peer in pairs(space.peers) do texts[#texts + 1] = id .. ':' .. process_text(peer, id) .. ':' .. concat(peer.addresses, '|') end
   table.sort(texts)
   return #texts > 0 and concat(texts, ',') or '-'
 end
 
-function add_address(peer, address)
+function Members.add_address(peer, address)
   for _, known in ipairs(peer.addresses) do
     if known == address then return end
   end
@@ -124,26 +126,26 @@ function add_address(peer, address)
   peer.addresses[#peer.addresses + 1] = address
 end
 
-function generation_of(id)
+function Members.generation_of(id)
   return tonumber(match(space.replaced, id .. ':(%d+)') or 0)
 end
 
 -- Returns an id for this process. That of a replaced member begins with the generation, so the others can tell one with older data.
-function draw_process()
-  local generation = generation_of(space.id)
+function Members.draw_process()
+  local generation = Members.generation_of(space.id)
   return generation > 0 and format('%08x', generation) .. sub(random_id(), 9) or random_id()
 end
 
 -- Gives a member another address, and forgets its earlier ones.
-function readdress(member, generation, address)
+function Members.readdress(member, generation, address)
   local replaced = {}
-  for _, id in ipairs(member_ids()) do
-    local count = id == member and generation or generation_of(id)
+  for _, id in ipairs(Members.ids()) do
+    local count = id == member and generation or Members.generation_of(id)
     if count > 0 then replaced[#replaced + 1] = format('%s:%d', id, count) end
   end
   space.replaced = concat(replaced, ',')
   space.members = string.gsub(space.members, member .. '@[^,]*', function() return member .. '@' .. address end)
-  space.peers[member] = not space.failovers and {process = NOBODY, addresses = {}} or nil
+  space.peers[member] = not space.failovers and {process = Members.NOBODY, addresses = {}} or nil
 end
 end
 
@@ -363,7 +365,7 @@ do -- record.lua
 -- luacheck: globals new_space forget_spaces read_record clock_by_record write_record hold_votes outlasting_ms start_quarantine
 -- luacheck: globals quarantine_for_ms
 -- luacheck: globals handle_loss quarantine_left_ms wait_for_memory wait_with_others end_quarantine space vote_tally job_tally
--- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
+-- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX new_notes Members
 --
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
@@ -435,6 +437,7 @@ function new_space(name, earlier)
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
+    counted_us = 0,           -- when it last voted outside a quarantine, or took over its predecessor's votes
     view = 0, peers = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
@@ -473,7 +476,7 @@ function read_record(text)
   space.replaced = match(text, ' replaced=(%S+)') or '-'
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = id, set, started, tonumber(ttl), members, from
   local view, peers = match(text, ' view=(%d+) peers=(%S+)')
-  if view then space.view, space.peers = tonumber(view), read_peers(peers) end
+  if view then space.view, space.peers = tonumber(view), Members.read_peers(peers) end
 end
 
 -- Returns a random time in the far future, before 2^53 ms, so that no two records share it.
@@ -504,7 +507,7 @@ function write_record()
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s'
     .. ' firm=%.0f replaced=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
+    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms
@@ -756,11 +759,10 @@ function fold_counters(tokens)
 end
 end
 
-local NO_ENTRY, ALL_HEARD, LAST_CURSOR, LATE_US, process_of, place_of_member, bar, is_barred, begin_copying, new_roster, start_roster, outlast, set_entry
+local Entries
 do -- entries.lua
--- luacheck: globals NO_ENTRY process_of place_of_member bar is_barred begin_copying new_roster start_roster outlast set_entry
--- luacheck: globals space ALL_HEARD LAST_CURSOR LATE_US
--- luacheck: read globals find sub max now_us NOBODY member_ids generation_of is_for_failovers seal_tokens
+-- luacheck: globals Entries space
+-- luacheck: read globals find sub max now_us is_for_failovers seal_tokens Members
 --
 -- Which processes this one votes with. A member's old process may keep serving some clients after a new one has taken its place. So each
 -- process has a roster, with an entry PROCESS:SINCE for each member. SINCE is the epoch of the roster with which the process entered.
@@ -768,86 +770,85 @@ do -- entries.lua
 --
 -- In an ordinary set, a process starts with the entries of its record, whose SINCE is 0. So it votes with nobody until the others take it.
 
-NO_ENTRY = NOBODY .. ':0'
-ALL_HEARD = 32767 -- a bit for each member
-LAST_CURSOR = 4000 -- follows a member's last page: see pages.lua
-LATE_US = 1000000 -- an older page would prolong locks and the intervals of jobs too much
+Entries = {}
+
+Entries.NONE = Members.NOBODY .. ':0'
+Entries.ALL_HEARD = 32767 -- a bit for each member
+Entries.LAST_CURSOR = 4000 -- follows a member's last page: see pages.lua
+Entries.LATE_US = 1000000 -- an older page would prolong locks and the intervals of jobs too much
 local BARRED_MAX = 16
 local SETTLING_US = 100000 -- after this time, short leases have ended, and the others have spread, so that their releases come here too
 
-function process_of(entry)
+function Entries.process_of(entry)
   return sub(entry, 1, 16)
 end
 
 -- Returns the place of a member in the roster, or nil.
-function place_of_member(member)
-  for at, id in ipairs(member_ids()) do
+function Entries.place_of(member)
+  for at, id in ipairs(Members.ids()) do
     if id == member then return at end
   end
 end
 
 -- In an ordinary set, a process that was given up for another never returns. Otherwise clients with an old list of servers could bring
 -- a majority of them back, beside their successors.
-function bar(process)
-  if process == NOBODY or space.failovers or find(space.barred, process, 1, true) then return end
+function Entries.bar(process)
+  if process == Members.NOBODY or space.failovers or find(space.barred, process, 1, true) then return end
   space.barred = sub(process .. (space.barred ~= '' and ',' or '') .. space.barred, 1, 17 * BARRED_MAX - 1)
 end
 
-function is_barred(id, process)
-  local generation = generation_of(id)
+function Entries.is_barred(id, process)
+  local generation = Members.generation_of(id)
   return find(space.barred, process, 1, true) or generation > 0 and tonumber(sub(process, 1, 8), 16) ~= generation
 end
 
 -- Notes that this process lacks what the other members know: see catch_up.lua. Whatever it has copied so far counts for nothing.
-function begin_copying()
+function Entries.begin_copying()
   local cursors = {}
-  for at, id in ipairs(member_ids()) do cursors[at] = id == space.id and LAST_CURSOR or 0 end
+  for at, id in ipairs(Members.ids()) do cursors[at] = id == space.id and Entries.LAST_CURSOR or 0 end
   space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, wait_until_us = 0, doubt_us = 0} or nil
-  space.copying_until_us = space.lack and now_us + LATE_US or 0
+  space.copying_until_us = space.lack and now_us + Entries.LATE_US or 0
 end
 
-function new_roster()
+function Entries.new_roster()
   local roster = {epoch = '0', entries = {}, outlasted_us = {}, heard = 0, proposed_us = now_us}
-  for at in ipairs(member_ids()) do roster.entries[at], roster.outlasted_us[at] = NO_ENTRY, 0 end
+  for at in ipairs(Members.ids()) do roster.entries[at], roster.outlasted_us[at] = Entries.NONE, 0 end
   return roster
 end
 
 -- Gives a process that has just become a member its first roster. In a set for failovers it has none, whatever its data was.
-function start_roster()
+function Entries.start_roster()
   space.roster = nil
   if space.started ~= '1' or is_for_failovers(space.members) then return end
-  space.roster = new_roster()
-  for at, id in ipairs(member_ids()) do
+  space.roster = Entries.new_roster()
+  for at, id in ipairs(Members.ids()) do
     local peer = space.peers[id]
-    space.roster.entries[at] = (id == space.id and space.process or peer and not peer.next and peer.process or NOBODY) .. ':0'
+    space.roster.entries[at] = (id == space.id and space.process or peer and not peer.next and peer.process or Members.NOBODY) .. ':0'
   end
   space.roster.is_confirmed = true
 end
 
 -- Notes that a lease may last until then that this process has granted with an earlier process of the member at this place.
-function outlast(at, until_us)
+function Entries.outlast(at, until_us)
   local ends = space.roster.outlasted_us
   ends[at] = max(ends[at], until_us)
 end
 
-function set_entry(at, entry)
+function Entries.set(at, entry)
   local entries = space.roster.entries
-  local earlier = process_of(entries[at])
+  local earlier = Entries.process_of(entries[at])
   -- The margin is for the clocks of a holder and of the successor.
-  if earlier ~= NOBODY and earlier ~= process_of(entry) and space.voted_us > space.quarantine_until_us then
-    outlast(at, space.voted_us + space.ttl_ms * 1020)
-  end
+  if earlier ~= Members.NOBODY and earlier ~= Entries.process_of(entry) then Entries.outlast(at, space.counted_us + space.ttl_ms * 1020) end
   entries[at] = entry
   seal_tokens()
-  if space.lack then begin_copying() end
+  if space.lack then Entries.begin_copying() end
 end
 end
 
-local old_peer_text, tell_old_clients, introduce, hold_for_old_client, admit_old_batch, shut_out_old_clients
+local OldClients
 do -- old_clients.lua
--- luacheck: globals old_peer_text tell_old_clients introduce hold_for_old_client admit_old_batch shut_out_old_clients space
--- luacheck: read globals match max now_us outlasting_ms wait_for_memory
--- luacheck: read globals NOBODY NO_ENTRY add_address process_of place_of_member is_barred set_entry outlast
+-- luacheck: globals OldClients space
+-- luacheck: read globals bit max now_us outlasting_ms wait_for_memory Entries Members
 --
 -- Serves the clients of 0.2.0, which know no rosters in an ordinary set. They count two votes together if each member's `peers` has the
 -- other's process. They introduce a new process, which replaces the old one once all leases granted with that have ended. Until then, a
@@ -856,6 +857,8 @@ do -- old_clients.lua
 -- Such a client may count an old process's vote for a second after it was given up, so catching up is not safe beside it. Newer clients
 -- mark their voter text. A server takes part in catching up, or runs unmarked batches, and lets the longest TTL pass in between.
 
+OldClients = {}
+
 local OBJECTION_US = 5000000 -- how long other processes cannot apply after an objection or an application
 local CAUGHT_UP = 'a server has just caught up, so clients before 0.3.0 get no vote for up to 31 s: wait, or upgrade this client'
 
@@ -863,71 +866,73 @@ local CAUGHT_UP = 'a server has just caught up, so clients before 0.3.0 get no v
 local function update_peer(peer, id)
   if not peer.next or now_us < peer.next_us then return end
   peer.process, peer.next = peer.next, nil
-  local at = place_of_member(id)
-  if space.roster and space.roster.entries[at] == NO_ENTRY then set_entry(at, peer.process .. ':0') end
+  local at = Entries.place_of(id)
+  if space.roster and space.roster.entries[at] == Entries.NONE then Entries.set(at, peer.process .. ':0') end
 end
 
 -- Returns PROCESS:NEXT:MS for a reply. NEXT replaces PROCESS in MS milliseconds, and may be empty.
-function old_peer_text(peer, id)
+function OldClients.peer_text(peer, id)
   update_peer(peer, id)
   return peer.process .. ':' .. (peer.next or '') .. ':' .. (peer.next and math.ceil((peer.next_us - now_us) / 1000) or 0)
 end
 
 -- Shows the process of a new entry as one that has applied, and to which nobody can object.
-function tell_old_clients(at, id, process)
+function OldClients.tell(at, id, process)
   local peer = space.peers[id] or {process = process, addresses = {}}
   space.peers[id] = peer
   if peer.process == process then
     peer.next = nil
   else
-    local claimed_us = peer.next == process and 0 or peer.claimed_us or 0
-    peer.next_us = max(now_us, space.roster.outlasted_us[at], claimed_us + space.ttl_ms * 1010)
-    peer.process, peer.next, peer.claimed_us = NOBODY, process, now_us
+    local over_us = peer.next == process and peer.next_us or (peer.claimed_us or 0) + space.ttl_ms * 1010
+    peer.next_us = max(now_us, space.roster.outlasted_us[at], over_us)
+    peer.process, peer.next, peer.claimed_us = Members.NOBODY, process, now_us
   end
 end
 
 -- Handles a client's report that this process acts as the member `id` at this address. The address is `-` if it may not be the member's.
-function introduce(id, process, address)
-  local at = place_of_member(id)
-  if not (at and space.roster) or space.failovers or id == space.id or is_barred(id, process) then return end
+function OldClients.introduce(id, process, address)
+  local at = Entries.place_of(id)
+  if not (at and space.roster) or space.failovers or id == space.id or Entries.is_barred(id, process) then return end
   if not space.peers[id] then
     space.peers[id] = {process = process, addresses = {}}
-    set_entry(at, process .. ':0')
+    Entries.set(at, process .. ':0')
   end
   local peer = space.peers[id]
   update_peer(peer, id)
   if process == peer.process then
     if peer.next then
       peer.next, peer.objected_us, space.view = nil, now_us, space.view + 1
-      set_entry(at, process .. ':0')
+      Entries.set(at, process .. ':0')
+      space.roster.outlasted_us[at] = peer.outlasted_us or 0 -- the applicant has never counted
     end
-    if address ~= '-' then add_address(peer, address) end
+    if address ~= '-' then Members.add_address(peer, address) end
   elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
     -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often, if they reach two new ones. A new
     -- applicant inherits the due time of one that has never counted. The last application counts too, so a replaced process cannot
     -- return at once.
     local over_us = max(space.voted_us, peer.claimed_us or 0) + space.ttl_ms * 1010
-    peer.next_us = peer.next and process_of(space.roster.entries[at]) == NOBODY and peer.next_us or max(now_us, over_us)
+    peer.next_us = peer.next and Entries.process_of(space.roster.entries[at]) == Members.NOBODY and peer.next_us or max(now_us, over_us)
+    if not peer.next then peer.outlasted_us = space.roster.outlasted_us[at] end
     peer.next, peer.claimed_us, space.view = process, now_us, space.view + 1
-    set_entry(at, NO_ENTRY)
-    outlast(at, space.voted_us > space.quarantine_until_us and peer.next_us or 0)
+    Entries.set(at, Entries.NONE)
+    Entries.outlast(at, space.counted_us + space.ttl_ms * 1020)
   end
 end
 
--- Delays the votes of a process that the client does not count yet. One that has entered by a roster has got its wait from that.
-function hold_for_old_client(lasts_ms)
-  local roster = space.roster
-  local own = roster and roster.is_confirmed and roster.entries[place_of_member(space.id)]
-  if not own or match(own, ':0$') then wait_for_memory(lasts_ms, 'another server had its place, and may still vote') end
+-- Delays the votes of a process that the client does not count yet, unless it has already waited for every member's leases, or copied them.
+function OldClients.hold(lasts_ms)
+  local all = space.roster and 2 ^ #space.roster.entries - 1
+  if all and bit.band(space.roster.heard, all) == all then return end
+  wait_for_memory(lasts_ms, 'another server had its place, and may still vote')
 end
 
 -- Notes a batch with an unmarked voter text. Returns why it gets no vote, or false. It counts even then, so that pages stop.
-function admit_old_batch()
+function OldClients.admit_batch()
   space.unmarked_until_us = now_us + outlasting_ms(space.ttl_ms) * 1000
   return now_us < space.paged_until_us and CAUGHT_UP
 end
 
-function shut_out_old_clients()
+function OldClients.shut_out()
   space.paged_until_us = now_us + outlasting_ms(space.ttl_ms) * 1000
 end
 end
@@ -992,7 +997,7 @@ function count_eavesdroppers(of)
 end
 
 local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us', 'inherited_until_us', 'copying_until_us',
-  'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
+  'counted_us', 'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
 
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)
@@ -1236,7 +1241,7 @@ do -- settle.lua
 -- luacheck: read globals is_for_failovers promotion_id new_space read_record random_id clock_by_record write_record hold_votes start_quarantine
 -- luacheck: read globals handle_loss quarantine_left_ms compare_mark inspected_us is_promoted has_replicated history is_cluster CLUSTER
 -- luacheck: read globals counts_only_writes check_write may_lock_all adopt_counters adopt_expected
--- luacheck: read globals wait_for_memory quarantine_for_ms draw_process start_roster begin_copying
+-- luacheck: read globals wait_for_memory quarantine_for_ms Entries Members
 --
 -- Compares a space's memory with its data. The server must have been inspected first.
 
@@ -1319,10 +1324,10 @@ function settle(name)
       space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
-      space.process, is_successor = space.process or draw_process(), space.started == '1'
+      space.process, is_successor = space.process or Members.draw_process(), space.started == '1'
       space.is_successor = is_successor
-      start_roster()
-      if is_successor then begin_copying() end
+      Entries.start_roster()
+      if is_successor then Entries.begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
       is_doubtful, space.is_promoted = is_promoted, is_promoted
     end
@@ -1499,6 +1504,39 @@ function validate(name, owner)
   return HELD, left_ms_of(end_us or grace_us)
 end
 end
+
+local lost_jobs_us, last_start, record_start
+do -- schedule.lua
+-- luacheck: globals lost_jobs_us last_start record_start
+-- luacheck: read globals max now_us quarantine_ms space note_on left_ms_of has_evicted handle_loss EVICTED read_job write_job is_owned yes
+-- luacheck: read globals GRANTED HELD MISSING QUARANTINED
+--
+-- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
+
+-- Returns the time after which this server has forgotten no record.
+function lost_jobs_us()
+  if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
+  return max(space.firm_until_us, space.doubt_us, space.lost_job_us)
+end
+
+-- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
+function last_start(name, _, period)
+  local text, left_ms = read_job(space.last_start .. name)
+  if text then return HELD, left_ms end
+  if quarantine_ms > 0 or now_us - lost_jobs_us() < tonumber(period) * 1000 then return QUARANTINED, 0 end
+  return GRANTED, 0
+end
+
+-- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the memory had no room for the start.
+function record_start(name, owner, period)
+  local held, end_us = note_on(space.locks, space.lock .. name)
+  if not held then return MISSING, 0 end
+  if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
+  return yes(write_job(space.last_start .. name, owner, period) and 0 or 1)
+end
+end
+
+do -- the operations, whose names no later file needs
 
 local restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue
 do -- queue.lua
@@ -1679,8 +1717,8 @@ local acquire, release
 do -- acquire_release.lua
 -- luacheck: globals acquire release
 -- luacheck: read globals space now_us quarantine_ms note_on set_note drop_note left_ms_of why_full is_owned token_of hold take
--- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED LATE_US
--- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED
+-- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue Entries
 --
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
@@ -1727,7 +1765,7 @@ end
 function release(name, owner)
   local lock = space.lock .. name
   -- A page that is on its way must not bring the lock back.
-  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + LATE_US) end
+  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + Entries.LATE_US) end
   local is_own_grace = note_on(space.graces, lock) == owner
   if is_own_grace then drop_note(space.graces, lock) end
   local held, end_us = note_on(space.locks, lock)
@@ -1746,44 +1784,13 @@ function release(name, owner)
 end
 end
 
-local lost_jobs_us, last_start, record_start
-do -- schedule.lua
--- luacheck: globals lost_jobs_us last_start record_start
--- luacheck: read globals max now_us quarantine_ms space note_on left_ms_of has_evicted handle_loss EVICTED read_job write_job is_owned yes
--- luacheck: read globals GRANTED HELD MISSING QUARANTINED
---
--- Scheduled jobs. The record of a start is separate from the lock and outlives it, so that the next host does not start the job again.
-
--- Returns the time after which this server has forgotten no record.
-function lost_jobs_us()
-  if space.lost_job_us < space.uncopied_job_us and has_evicted() then handle_loss(space, EVICTED) end
-  return max(space.firm_until_us, space.doubt_us, space.lost_job_us)
-end
-
--- Returns how long the job may not start again, in ms. Without a record it may start, unless this server may have lost data within the period.
-function last_start(name, _, period)
-  local text, left_ms = read_job(space.last_start .. name)
-  if text then return HELD, left_ms end
-  if quarantine_ms > 0 or now_us - lost_jobs_us() < tonumber(period) * 1000 then return QUARANTINED, 0 end
-  return GRANTED, 0
-end
-
--- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the memory had no room for the start.
-function record_start(name, owner, period)
-  local held, end_us = note_on(space.locks, space.lock .. name)
-  if not held then return MISSING, 0 end
-  if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
-  return yes(write_job(space.last_start .. name, owner, period) and 0 or 1)
-end
-end
-
 local LENGTHS, run_operation, at, is_plain, is_restricted, begin, begin_votes
 do -- batch.lua
 -- luacheck: globals functions LENGTHS run_operation at begin begin_votes is_plain is_restricted space now_us quarantine_ms trouble
 -- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
 -- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED as_holder unless_revoked acquire release extend
 -- luacheck: read globals restore_or_claim advance_token INSPECTION_US counts_evictions grace validate keep_place
--- luacheck: read globals last_start record_start admit_old_batch
+-- luacheck: read globals last_start record_start OldClients
 --
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be, with a + after it.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
@@ -1856,9 +1863,10 @@ function begin_votes(name, voter)
   if voter ~= space.marked and voter ~= space.voter then return 'it does not vote as this member of this set' end
   is_restricted = not may_lock_all(space)
   space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
+  if quarantine_ms == 0 then space.counted_us = now_us end
   trouble = replication and not space.failovers and replication
   local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
-  trouble = voter == space.voter and admit_old_batch() or trouble
+  trouble = voter == space.voter and OldClients.admit_batch() or trouble
   is_plain = is_calm and not is_restricted and not trouble
   space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end
@@ -1914,7 +1922,8 @@ function begin_for(caller)
   if not of then return begin_votes(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
   if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.marked) end
-  space, now_us, of.voted_us, quarantine_ms, trouble, is_plain, is_restricted = of, time_us, time_us, 0, false, true, false
+  space, now_us, of.voted_us, of.counted_us = of, time_us, time_us, time_us
+  quarantine_ms, trouble, is_plain, is_restricted = 0, false, true, false
 end
 
 local function has_queue_or_grace(of, lock)
@@ -2178,14 +2187,14 @@ function functions.lh_carry(arguments)
   return reply
 end
 end
+end
 
 local propose, vacate, locate, votes_left_ms, confirm, roster_text
 do -- roster.lua
 -- luacheck: globals propose confirm locate vacate votes_left_ms roster_text space
 -- luacheck: read globals match format concat min max now_us QUARANTINE_MS_MIN QUARANTINE_MS_MAX
 -- luacheck: read globals write_record outlasting_ms quarantine_left_ms wait_for_memory wait_with_others
--- luacheck: read globals NO_ENTRY member_ids add_address process_of place_of_member bar is_barred begin_copying new_roster set_entry
--- luacheck: read globals bit ALL_HEARD tell_old_clients
+-- luacheck: read globals bit Entries Members OldClients
 --
 -- Brings a new process into the rosters (entries.lua), in two steps. The members accept a roster that names it, and so give up its
 -- predecessor. Then a client confirms that, and the process waits until all leases granted with its predecessor have ended, unless it
@@ -2201,33 +2210,33 @@ end
 
 -- While this process keeps voting, an entry that it has given up must not return: its owner would not wait.
 local function may_take(at, id, entry, epoch, is_entering)
-  if entry == NO_ENTRY or space.roster and entry == space.roster.entries[at] then return true end
-  return (is_entering or is_new(entry, epoch)) and not is_barred(id, process_of(entry))
+  if entry == Entries.NONE or space.roster and entry == space.roster.entries[at] then return true end
+  return (is_entering or is_new(entry, epoch)) and not Entries.is_barred(id, Entries.process_of(entry))
 end
 
 function propose(epoch, ...)
-  local entries, ids, roster = {...}, member_ids(), space.roster
+  local entries, ids, roster = {...}, Members.ids(), space.roster
   local is_valid = match(epoch or '', '^[1-9]%d*$')
   for _, entry in ipairs(entries) do is_valid = is_valid and #(match(entry, '^(%x+):%d+$') or '') == 16 end
   if not is_valid then error({err = 'ERR expected EPOCH ENTRY ...'}) end
-  local own = space.voter and #entries == #ids and entries[place_of_member(space.id)]
-  if not own or process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
+  local own = space.voter and #entries == #ids and entries[Entries.place_of(space.id)]
+  if not own or Entries.process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
   local is_entering = is_new(own, epoch)
   for at, entry in ipairs(entries) do
     if not may_take(at, ids[at], entry, epoch, is_entering) then return end
   end
-  roster = roster or new_roster()
+  roster = roster or Entries.new_roster()
   space.roster, roster.epoch, roster.proposed_us = roster, epoch, now_us
   if is_entering then roster.is_confirmed, roster.heard = false, 0 end
   for at, entry in ipairs(entries) do
-    if entry ~= roster.entries[at] and entry ~= NO_ENTRY then
+    if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.is_successor) and {process_of(roster.entries[at]), peer and peer.process} or {}) do
-        if earlier ~= process_of(entry) then bar(earlier) end
+      for _, earlier in ipairs(not (is_entering and space.is_successor) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+        if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
-      set_entry(at, entry)
-      if not space.failovers and ids[at] ~= space.id then tell_old_clients(at, ids[at], process_of(entry)) end
+      Entries.set(at, entry)
+      if not space.failovers and ids[at] ~= space.id then OldClients.tell(at, ids[at], Entries.process_of(entry)) end
     end
   end
   space.view = space.view + 1
@@ -2236,14 +2245,14 @@ end
 
 -- Gives up a member's process, whose place an operator has given to another server.
 function vacate(id)
-  if space.roster then set_entry(place_of_member(id), NO_ENTRY) end
+  if space.roster then Entries.set(Entries.place_of(id), Entries.NONE) end
   space.view = space.view + 1
 end
 
 -- Notes a further address of a member, if this is its process.
 function locate(id, process, address)
   local peer = space.roster and space.peers[id]
-  if peer and process_of(space.roster.entries[place_of_member(id)] or '') == process then add_address(peer, address) end
+  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then Members.add_address(peer, address) end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
@@ -2261,7 +2270,7 @@ end
 function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch then return end
-  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or ALL_HEARD)
+  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or Entries.ALL_HEARD)
   if roster.is_confirmed and heard == roster.heard then return end
   roster.is_confirmed, roster.heard = true, heard
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
@@ -2274,7 +2283,7 @@ function confirm(process, epoch, wait, rest, heard)
   end
   if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
   space.is_successor = false
-  if space.lack or space.failovers or wait_ms > 0 then begin_copying() end
+  if space.lack or space.failovers or wait_ms > 0 then Entries.begin_copying() end
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... MS,... HEARD or an empty text if there is no roster. The first MS is its age. The others tell for
@@ -2292,7 +2301,7 @@ end
 local read_page
 do -- pages.lua
 -- luacheck: globals read_page space
--- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of shut_out_old_clients lost_jobs_us token_of may_lock_all
+-- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of lost_jobs_us token_of may_lock_all OldClients
 --
 -- Lists all that this member answers for, so that a new process can copy it: see catch_up.lua. A page has three fields for each note:
 --   lNAME  OWNER:TOKEN  MS    a lock, or a grace lock, whose token is 0
@@ -2331,7 +2340,7 @@ local KINDS = {
 function read_page(cursor)
   local roster = space.roster
   if not (roster and roster.is_confirmed and may_lock_all(space)) or now_us < space.unmarked_until_us then return nil end
-  shut_out_old_clients()
+  OldClients.shut_out()
   page = {'page', 0, space.tokens.sealed, floor((now_us - max(lost_jobs_us(), space.uncopied_job_us)) / 1000)}
   local kind, shard, read = floor(cursor / KIND_STEP) + 1, cursor % KIND_STEP, 0
   while KINDS[kind] do
@@ -2355,7 +2364,7 @@ local take_turn, write_page, lack_text
 do -- catch_up.lua
 -- luacheck: globals take_turn write_page lack_text space has_voted
 -- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
--- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job ALL_HEARD LAST_CURSOR LATE_US process_of bar shut_out_old_clients
+-- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job Entries OldClients
 --
 -- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
 -- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
@@ -2376,7 +2385,7 @@ local function may_copy()
 end
 
 local function give_turn()
-  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + LATE_US
+  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + Entries.LATE_US
 end
 
 function take_turn()
@@ -2423,8 +2432,8 @@ end
 -- The process's own wait and its own doubt suffice without any copy, so catching up never prolongs them.
 local function finish(lack)
   space.quarantine_until_us = max(space.firm_until_us, min(space.quarantine_until_us, lack.wait_until_us))
-  space.doubt_us = min(space.doubt_us, lack.doubt_us)
-  space.roster.heard, space.lack, space.copying_until_us, space.view = ALL_HEARD, nil, 0, space.view + 1
+  space.doubt_us, space.counted_us = min(space.doubt_us, lack.doubt_us), now_us
+  space.roster.heard, space.lack, space.copying_until_us, space.view = Entries.ALL_HEARD, nil, 0, space.view + 1
   write_record()
 end
 
@@ -2432,23 +2441,23 @@ end
 -- process that has served the page at CURSOR, and ENTRIES its roster. This server's clock showed ASKED_US before the page was read.
 function write_page(arguments)
   local source, entries, cursor, asked_us, wait_ms, barred, next_cursor, sealed, doubt_ms = unpack(arguments, 3, 11)
-  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > LATE_US then return end
+  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > Entries.LATE_US then return end
   local lack, from = space.lack, nil
   for at, entry in ipairs(space.roster.entries) do
-    if process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
+    if Entries.process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
   end
-  if not from or tonumber(cursor) == LAST_CURSOR then return end
-  shut_out_old_clients()
+  if not from or tonumber(cursor) == Entries.LAST_CURSOR then return end
+  OldClients.shut_out()
   raise_floor(tonumber(sealed))
   for at = 12, #arguments - 2, 3 do
     if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
   end
-  for process in gmatch(barred, '%x+') do bar(process) end
+  for process in gmatch(barred, '%x+') do Entries.bar(process) end
   -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.
   if tonumber(wait_ms) > 0 then lack.wait_until_us = max(lack.wait_until_us, now_us + wait_ms * 1000) end
   lack.cursors[from], lack.doubt_us = tonumber(next_cursor), max(lack.doubt_us, now_us - doubt_ms * 1000)
   give_turn()
-  if min(unpack(lack.cursors)) == LAST_CURSOR then finish(lack) end
+  if min(unpack(lack.cursors)) == Entries.LAST_CURSOR then finish(lack) end
 end
 
 -- Returns MS CURSOR,... or an empty text if this process lacks nothing. MS is 0 if the caller has the turn, and else when to ask for it.
@@ -2541,8 +2550,8 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  space.process, space.barred, space.is_successor, space.lack = draw_process(), '', started == '1', nil
-  start_roster()
+  space.process, space.barred, space.is_successor, space.lack = Members.draw_process(), '', started == '1', nil
+  Entries.start_roster()
 end
 
 local function leave_set(reason)
@@ -2594,7 +2603,7 @@ local requests = {
   ['return'] = function(now, set, id, ttl, members, from, wait, replaced)
     if space.id ~= now or space.set ~= '-' then return end
     read_set('1', set, id, ttl, members, from, replaced)
-    begin_copying()
+    Entries.begin_copying()
     -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
     local wait_ms = tonumber(wait or '')
     if wait_ms and space.is_unknown then end_quarantine() end
@@ -2619,7 +2628,7 @@ local requests = {
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
-    start_roster()
+    Entries.start_roster()
     write_record()
   end,
 
@@ -2639,14 +2648,14 @@ local requests = {
       local id, process, address = processes[at], processes[at + 1], processes[at + 2]
       if not (is_id(id) and is_id(process)) then error({err = 'ERR expected SET ID PROCESS ADDRESS ...'}) end
       check_address(address)
-      introduce(id, process, address)
+      OldClients.introduce(id, process, address)
     end
     write_record()
   end,
 
   hold = function(process, quarantine)
     if space.process ~= process or space.set == '-' then return end
-    hold_for_old_client(min(tonumber(quarantine), QUARANTINE_MS_MAX))
+    OldClients.hold(min(tonumber(quarantine), QUARANTINE_MS_MAX))
     write_record()
   end,
 
@@ -2660,10 +2669,10 @@ local requests = {
     check_address(address)
     if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
     local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
-    local steps = tonumber(generation) - generation_of(id)
+    local steps = tonumber(generation) - Members.generation_of(id)
     if not earlier or steps < 0 or steps == 0 and earlier == address then return end
     if id == space.id then return leave_set('an operator has given its place to another server') end
-    readdress(id, tonumber(generation), address)
+    Members.readdress(id, tonumber(generation), address)
     vacate(id)
     write_record()
   end,
@@ -2707,7 +2716,7 @@ local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(old_peer_text), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, Members.peers_text(OldClients.peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
     other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
@@ -2860,8 +2869,7 @@ end
 do -- upgrade.lua
 -- luacheck: globals functions space spaces has_voted
 -- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
--- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes member_ids new_roster start_roster outlast
--- luacheck: read globals ALL_HEARD
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes Entries Members
 --
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
@@ -2875,7 +2883,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
   'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'is_successor', 'lack', 'has_copies',
-  'unmarked_until_us', 'paged_until_us'}
+  'counted_us', 'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
 function functions.lh_depart(arguments)
@@ -2938,13 +2946,14 @@ local function take_old_space(state, has_copies)
   end
   -- It has served only clients of 0.2.0, and their peers become its roster.
   space.firm_until_us, space.unmarked_until_us = space.quarantine_until_us, max(space.keys_until_us, now_us + outlasting_ms(space.ttl_ms) * 1000)
-  if space.roster then space.roster.outlasted_us, space.roster.heard = new_roster().outlasted_us, ALL_HEARD end
+  space.counted_us = space.voted_us
+  if space.roster then space.roster.outlasted_us, space.roster.heard = Entries.new_roster().outlasted_us, Entries.ALL_HEARD end
   if space.failovers or not space.voter then return end
   for _, peer in pairs(space.peers) do
     if peer.next and now_us >= peer.next_us then peer.process, peer.next = peer.next, nil end
   end
-  start_roster()
-  for at, id in ipairs(member_ids()) do outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
+  Entries.start_roster()
+  for at, id in ipairs(Members.ids()) do Entries.outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
 end
 
 function functions.lh_arrive(arguments)

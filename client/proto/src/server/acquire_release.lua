@@ -1,7 +1,7 @@
 -- luacheck: globals acquire release
 -- luacheck: read globals space now_us quarantine_ms note_on set_note drop_note left_ms_of why_full is_owned token_of hold take
--- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED LATE_US
--- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue
+-- luacheck: read globals GRANTED RELEASED HELD MISSING QUARANTINED TTL_TOO_LONG REFUSED SEALED
+-- luacheck: read globals client_of queue_of place_of hand_over tend_queue enqueue leave_queue Entries
 --
 -- Acquire and release, for locks that may have a wait queue. fast_path.lua has a shortcut for each: change both.
 
@@ -48,7 +48,7 @@ end
 function release(name, owner)
   local lock = space.lock .. name
   -- A page that is on its way must not bring the lock back.
-  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + LATE_US) end
+  if now_us <= space.copying_until_us then set_note(space.released, owner, '', now_us + Entries.LATE_US) end
   local is_own_grace = note_on(space.graces, lock) == owner
   if is_own_grace then drop_note(space.graces, lock) end
   local held, end_us = note_on(space.locks, lock)

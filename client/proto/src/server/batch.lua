@@ -2,7 +2,7 @@
 -- luacheck: read globals spaces read_clock clock_by_record quarantine_left_ms replication inspected_us is_inspection_due inspect settle
 -- luacheck: read globals check_write may_lock_all reason_of adopt_keys REFUSED as_holder unless_revoked acquire release extend
 -- luacheck: read globals restore_or_claim advance_token INSPECTION_US counts_evictions grace validate keep_place
--- luacheck: read globals last_start record_start admit_old_batch
+-- luacheck: read globals last_start record_start OldClients
 --
 -- lh_run SPACE VOTER, followed by operations. VOTER, from lh_join, is the member that the caller expects this server to be, with a + after it.
 --   a NAME OWNER PROPOSAL STRIPE TTL          acquire
@@ -75,9 +75,10 @@ function begin_votes(name, voter)
   if voter ~= space.marked and voter ~= space.voter then return 'it does not vote as this member of this set' end
   is_restricted = not may_lock_all(space)
   space.voted_us, quarantine_ms = now_us, quarantine_left_ms()
+  if quarantine_ms == 0 then space.counted_us = now_us end
   trouble = replication and not space.failovers and replication
   local is_calm = quarantine_ms == 0 and not trouble and now_us >= space.keys_until_us
-  trouble = voter == space.voter and admit_old_batch() or trouble
+  trouble = voter == space.voter and OldClients.admit_batch() or trouble
   is_plain = is_calm and not is_restricted and not trouble
   space.plain_until_us = is_calm and not counts_evictions and inspected_us + INSPECTION_US or 0
 end

@@ -1,6 +1,6 @@
 -- luacheck: globals take_turn write_page lack_text space has_voted
 -- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
--- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job ALL_HEARD LAST_CURSOR LATE_US process_of bar shut_out_old_clients
+-- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job Entries OldClients
 --
 -- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
 -- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
@@ -21,7 +21,7 @@ local function may_copy()
 end
 
 local function give_turn()
-  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + LATE_US
+  has_turn, space.lack.turn_us, space.copying_until_us = true, now_us + TURN_US, now_us + Entries.LATE_US
 end
 
 function take_turn()
@@ -68,8 +68,8 @@ end
 -- The process's own wait and its own doubt suffice without any copy, so catching up never prolongs them.
 local function finish(lack)
   space.quarantine_until_us = max(space.firm_until_us, min(space.quarantine_until_us, lack.wait_until_us))
-  space.doubt_us = min(space.doubt_us, lack.doubt_us)
-  space.roster.heard, space.lack, space.copying_until_us, space.view = ALL_HEARD, nil, 0, space.view + 1
+  space.doubt_us, space.counted_us = min(space.doubt_us, lack.doubt_us), now_us
+  space.roster.heard, space.lack, space.copying_until_us, space.view = Entries.ALL_HEARD, nil, 0, space.view + 1
   write_record()
 end
 
@@ -77,23 +77,23 @@ end
 -- process that has served the page at CURSOR, and ENTRIES its roster. This server's clock showed ASKED_US before the page was read.
 function write_page(arguments)
   local source, entries, cursor, asked_us, wait_ms, barred, next_cursor, sealed, doubt_ms = unpack(arguments, 3, 11)
-  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > LATE_US then return end
+  if not (may_copy() and entries == concat(space.roster.entries, ',')) or now_us - asked_us > Entries.LATE_US then return end
   local lack, from = space.lack, nil
   for at, entry in ipairs(space.roster.entries) do
-    if process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
+    if Entries.process_of(entry) == source and lack.cursors[at] == tonumber(cursor) then from = at end
   end
-  if not from or tonumber(cursor) == LAST_CURSOR then return end
-  shut_out_old_clients()
+  if not from or tonumber(cursor) == Entries.LAST_CURSOR then return end
+  OldClients.shut_out()
   raise_floor(tonumber(sealed))
   for at = 12, #arguments - 2, 3 do
     if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
   end
-  for process in gmatch(barred, '%x+') do bar(process) end
+  for process in gmatch(barred, '%x+') do Entries.bar(process) end
   -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.
   if tonumber(wait_ms) > 0 then lack.wait_until_us = max(lack.wait_until_us, now_us + wait_ms * 1000) end
   lack.cursors[from], lack.doubt_us = tonumber(next_cursor), max(lack.doubt_us, now_us - doubt_ms * 1000)
   give_turn()
-  if min(unpack(lack.cursors)) == LAST_CURSOR then finish(lack) end
+  if min(unpack(lack.cursors)) == Entries.LAST_CURSOR then finish(lack) end
 end
 
 -- Returns MS CURSOR,... or an empty text if this process lacks nothing. MS is 0 if the caller has the turn, and else when to ask for it.

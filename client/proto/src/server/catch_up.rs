@@ -149,7 +149,7 @@ impl Batch<'_> {
                 admission.quarantine_until_us.min(lack.wait_until_us).max(admission.firm_until_us);
             admission.doubt_us = admission.doubt_us.min(lack.doubt_us);
             admission.roster.iter_mut().for_each(|own| own.heard = ALL_HEARD);
-            admission.copying_until_us = 0;
+            (admission.copying_until_us, admission.counted_us) = (0, now_us);
             admission.view += 1;
             admission.write(self.keys, self.space, now_us);
         }

@@ -105,11 +105,10 @@ impl AdmissionRecord {
 
     pub(super) fn set_entry(&mut self, at: usize, entry: Entry, now_us: u64) {
         // The margin is for the clocks of a holder and of the successor.
-        let outlasted_us = self.voted_us + u64::from(self.ttl_ms()) * 1_020;
+        let outlasted_us = self.counted_us + u64::from(self.ttl_ms()) * 1_020;
         let Some(own) = &mut self.roster else { return };
         let earlier = std::mem::replace(&mut own.roster.entries[at], entry).process;
-        if ![ProcessId::NOBODY, entry.process].contains(&earlier) && self.voted_us > self.quarantine_until_us
-        {
+        if ![ProcessId::NOBODY, entry.process].contains(&earlier) {
             own.outlasted_us[at] = own.outlasted_us[at].max(outlasted_us);
         }
         self.votes.tokens.seal();

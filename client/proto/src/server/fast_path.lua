@@ -27,7 +27,8 @@ function begin_for(caller)
   if not of then return begin_votes(match(caller, '^(%S+) (.*)$')) end
   local time_us = (of.expires_ms - call('PTTL', of.member)) * 1000 -- the same as clock_by_record
   if time_us < inspected_us or time_us >= of.plain_until_us or not may_lock_all(of) then return begin_votes(of.name, of.marked) end
-  space, now_us, of.voted_us, quarantine_ms, trouble, is_plain, is_restricted = of, time_us, time_us, 0, false, true, false
+  space, now_us, of.voted_us, of.counted_us = of, time_us, time_us, time_us
+  quarantine_ms, trouble, is_plain, is_restricted = 0, false, true, false
 end
 
 local function has_queue_or_grace(of, lock)

@@ -56,7 +56,7 @@ function count_eavesdroppers(of)
 end
 
 local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us', 'inherited_until_us', 'copying_until_us',
-  'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
+  'counted_us', 'keys_until_us', 'unmarked_until_us', 'paged_until_us'}
 
 -- Adjusts deadlines after the clock was set back, so that no wait gets longer.
 local function set_back(of, step_us)

@@ -78,8 +78,8 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  space.process, space.barred, space.is_successor, space.lack = draw_process(), '', started == '1', nil
-  start_roster()
+  space.process, space.barred, space.is_successor, space.lack = Members.draw_process(), '', started == '1', nil
+  Entries.start_roster()
 end
 
 local function leave_set(reason)
@@ -131,7 +131,7 @@ local requests = {
   ['return'] = function(now, set, id, ttl, members, from, wait, replaced)
     if space.id ~= now or space.set ~= '-' then return end
     read_set('1', set, id, ttl, members, from, replaced)
-    begin_copying()
+    Entries.begin_copying()
     -- Only the others' time ends the long wait of a blank server. In a set for failovers, it waits when it is confirmed.
     local wait_ms = tonumber(wait or '')
     if wait_ms and space.is_unknown then end_quarantine() end
@@ -156,7 +156,7 @@ local requests = {
       start_quarantine(space, lasts_ms, 'its set took the place of another')
     end
     space.started = '1'
-    start_roster()
+    Entries.start_roster()
     write_record()
   end,
 
@@ -176,14 +176,14 @@ local requests = {
       local id, process, address = processes[at], processes[at + 1], processes[at + 2]
       if not (is_id(id) and is_id(process)) then error({err = 'ERR expected SET ID PROCESS ADDRESS ...'}) end
       check_address(address)
-      introduce(id, process, address)
+      OldClients.introduce(id, process, address)
     end
     write_record()
   end,
 
   hold = function(process, quarantine)
     if space.process ~= process or space.set == '-' then return end
-    hold_for_old_client(min(tonumber(quarantine), QUARANTINE_MS_MAX))
+    OldClients.hold(min(tonumber(quarantine), QUARANTINE_MS_MAX))
     write_record()
   end,
 
@@ -197,10 +197,10 @@ local requests = {
     check_address(address)
     if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
     local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
-    local steps = tonumber(generation) - generation_of(id)
+    local steps = tonumber(generation) - Members.generation_of(id)
     if not earlier or steps < 0 or steps == 0 and earlier == address then return end
     if id == space.id then return leave_set('an operator has given its place to another server') end
-    readdress(id, tonumber(generation), address)
+    Members.readdress(id, tonumber(generation), address)
     vacate(id)
     write_record()
   end,
@@ -244,7 +244,7 @@ local function describe(exact_us)
   local left_ms = quarantine_left_ms()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
-    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, peers_text(old_peer_text), roster_text(),
+    left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, Members.peers_text(OldClients.peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
     other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,

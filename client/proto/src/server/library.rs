@@ -8,7 +8,8 @@
 //! own library's version when it joins, so that a later library can refuse older clients.
 
 /// A file as a block, after the names that it shares with later files. The file assigns those without `local`. Its other
-/// names end with the block, because a Lua function may have only 200 at a time.
+/// names end with the block, because a Lua function may have only 200 at a time. For that reason, a file that no fast path
+/// needs may share one table.
 macro_rules! block {
     ($file:literal $(: $first:ident $(, $others:ident)*)?) => {
         concat!(
@@ -27,8 +28,7 @@ pub const LIBRARY: &str = concat!(
     "\n-- Runs on the first call: while Redis loads a library, neither its commands nor Lua's functions are available.\n",
     "local function make_library()\n",
     include_str!("common.lua"),
-    block!("addresses.lua":
-        NOBODY, member_ids, read_peers, peers_text, add_address, generation_of, draw_process, readdress),
+    block!("addresses.lua": Members),
     block!("notes.lua":
         vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share,
         sweep_notes, page_of),
@@ -45,11 +45,8 @@ pub const LIBRARY: &str = concat!(
     block!("tokens.lua":
         PROPOSAL_SLACK_US, MARK_STEP_US, TOKEN_END, drawn_from, write_mark, raise_counter, compare_mark,
         fold_counters, seal_tokens, raise_floor),
-    block!("entries.lua":
-        NO_ENTRY, ALL_HEARD, LAST_CURSOR, LATE_US, process_of, place_of_member, bar, is_barred, begin_copying,
-        new_roster, start_roster, outlast, set_entry),
-    block!("old_clients.lua":
-        old_peer_text, tell_old_clients, introduce, hold_for_old_client, admit_old_batch, shut_out_old_clients),
+    block!("entries.lua": Entries),
+    block!("old_clients.lua": OldClients),
     block!("inspection.lua":
         inspected_us, replication, trouble, is_promoted, has_replicated, history, is_cluster, CLUSTER, counts_evictions,
         counts_only_writes, INSPECTION_US, has_evicted, is_inspection_due, count_eavesdroppers, reason_of, check_write,
@@ -60,10 +57,11 @@ pub const LIBRARY: &str = concat!(
     block!("locks.lua":
         GRANTED, RELEASED, HELD, MISSING, SUPERSEDED, QUARANTINED, TTL_TOO_LONG, REFUSED, WAITING, SEVERAL,
         SEALED, is_owned, token_of, hold, take, yes, as_holder, unless_revoked, extend, restore, advance_token, grace, validate),
+    block!("schedule.lua": lost_jobs_us, last_start, record_start),
+    "\ndo -- the operations, whose names no later file needs\n",
     block!("queue.lua":
         restore_or_claim, place_of, tend_queue, enqueue, keep_place, hand_over, leave_queue),
     block!("acquire_release.lua": acquire, release),
-    block!("schedule.lua": lost_jobs_us, last_start, record_start),
     block!("batch.lua": LENGTHS, run_operation, at, is_plain, is_restricted, begin, begin_votes),
     block!("fast_path.lua":
         space_of, begin_for, acquire_fast, extend_fast, release_fast, acquire_by_keys, extend_by_keys,
@@ -72,6 +70,7 @@ pub const LIBRARY: &str = concat!(
     block!("fast_batch.lua"),
     block!("write.lua"),
     block!("carry.lua"),
+    "end\n",
     block!("roster.lua": propose, vacate, locate, votes_left_ms, confirm, roster_text),
     block!("pages.lua": read_page),
     block!("catch_up.lua": take_turn, write_page, lack_text),

@@ -1,5 +1,5 @@
 -- luacheck: globals read_page space
--- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of shut_out_old_clients lost_jobs_us token_of may_lock_all
+-- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of lost_jobs_us token_of may_lock_all OldClients
 --
 -- Lists all that this member answers for, so that a new process can copy it: see catch_up.lua. A page has three fields for each note:
 --   lNAME  OWNER:TOKEN  MS    a lock, or a grace lock, whose token is 0
@@ -38,7 +38,7 @@ local KINDS = {
 function read_page(cursor)
   local roster = space.roster
   if not (roster and roster.is_confirmed and may_lock_all(space)) or now_us < space.unmarked_until_us then return nil end
-  shut_out_old_clients()
+  OldClients.shut_out()
   page = {'page', 0, space.tokens.sealed, floor((now_us - max(lost_jobs_us(), space.uncopied_job_us)) / 1000)}
   local kind, shard, read = floor(cursor / KIND_STEP) + 1, cursor % KIND_STEP, 0
   while KINDS[kind] do

@@ -2,7 +2,7 @@
 -- luacheck: globals new_space forget_spaces read_record clock_by_record write_record hold_votes outlasting_ms start_quarantine
 -- luacheck: globals quarantine_for_ms
 -- luacheck: globals handle_loss quarantine_left_ms wait_for_memory wait_with_others end_quarantine space vote_tally job_tally
--- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX read_peers peers_text new_notes
+-- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX new_notes Members
 --
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
@@ -74,6 +74,7 @@ function new_space(name, earlier)
     queued = {}, queued_len = 0, -- the wait queues by name: see waiters.lua
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
+    counted_us = 0,           -- when it last voted outside a quarantine, or took over its predecessor's votes
     view = 0, peers = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
@@ -112,7 +113,7 @@ function read_record(text)
   space.replaced = match(text, ' replaced=(%S+)') or '-'
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = id, set, started, tonumber(ttl), members, from
   local view, peers = match(text, ' view=(%d+) peers=(%S+)')
-  if view then space.view, space.peers = tonumber(view), read_peers(peers) end
+  if view then space.view, space.peers = tonumber(view), Members.read_peers(peers) end
 end
 
 -- Returns a random time in the far future, before 2^53 ms, so that no two records share it.
@@ -143,7 +144,7 @@ function write_record()
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s'
     .. ' firm=%.0f replaced=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
+    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms

@@ -68,6 +68,8 @@ pub(super) struct AdmissionRecord {
     pub(super) process: ProcessId,
     /// When the last batch ran, or when this process started.
     pub(super) voted_us: u64,
+    /// When it last voted outside a quarantine, or took over its predecessor's votes.
+    pub(super) counted_us: u64,
     pub(super) peers: Peers,
     /// Counts the changes that clients must see before they get another vote.
     pub(super) view: u64,
@@ -102,6 +104,7 @@ impl AdmissionRecord {
             &mut self.firm_until_us,
             &mut self.doubt_us,
             &mut self.voted_us,
+            &mut self.counted_us,
             &mut self.inherited_until_us,
             &mut self.copying_until_us,
         ];
@@ -141,6 +144,7 @@ impl AdmissionRecord {
             queues: Queues::default(),
             process: ProcessId::NOBODY,
             voted_us: 0,
+            counted_us: 0,
             peers: Peers::default(),
             view: 0,
             roster: None,

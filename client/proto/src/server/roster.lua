@@ -1,8 +1,7 @@
 -- luacheck: globals propose confirm locate vacate votes_left_ms roster_text space
 -- luacheck: read globals match format concat min max now_us QUARANTINE_MS_MIN QUARANTINE_MS_MAX
 -- luacheck: read globals write_record outlasting_ms quarantine_left_ms wait_for_memory wait_with_others
--- luacheck: read globals NO_ENTRY member_ids add_address process_of place_of_member bar is_barred begin_copying new_roster set_entry
--- luacheck: read globals bit ALL_HEARD tell_old_clients
+-- luacheck: read globals bit Entries Members OldClients
 --
 -- Brings a new process into the rosters (entries.lua), in two steps. The members accept a roster that names it, and so give up its
 -- predecessor. Then a client confirms that, and the process waits until all leases granted with its predecessor have ended, unless it
@@ -18,33 +17,33 @@ end
 
 -- While this process keeps voting, an entry that it has given up must not return: its owner would not wait.
 local function may_take(at, id, entry, epoch, is_entering)
-  if entry == NO_ENTRY or space.roster and entry == space.roster.entries[at] then return true end
-  return (is_entering or is_new(entry, epoch)) and not is_barred(id, process_of(entry))
+  if entry == Entries.NONE or space.roster and entry == space.roster.entries[at] then return true end
+  return (is_entering or is_new(entry, epoch)) and not Entries.is_barred(id, Entries.process_of(entry))
 end
 
 function propose(epoch, ...)
-  local entries, ids, roster = {...}, member_ids(), space.roster
+  local entries, ids, roster = {...}, Members.ids(), space.roster
   local is_valid = match(epoch or '', '^[1-9]%d*$')
   for _, entry in ipairs(entries) do is_valid = is_valid and #(match(entry, '^(%x+):%d+$') or '') == 16 end
   if not is_valid then error({err = 'ERR expected EPOCH ENTRY ...'}) end
-  local own = space.voter and #entries == #ids and entries[place_of_member(space.id)]
-  if not own or process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
+  local own = space.voter and #entries == #ids and entries[Entries.place_of(space.id)]
+  if not own or Entries.process_of(own) ~= space.process or roster and tonumber(epoch) <= tonumber(roster.epoch) then return end
   local is_entering = is_new(own, epoch)
   for at, entry in ipairs(entries) do
     if not may_take(at, ids[at], entry, epoch, is_entering) then return end
   end
-  roster = roster or new_roster()
+  roster = roster or Entries.new_roster()
   space.roster, roster.epoch, roster.proposed_us = roster, epoch, now_us
   if is_entering then roster.is_confirmed, roster.heard = false, 0 end
   for at, entry in ipairs(entries) do
-    if entry ~= roster.entries[at] and entry ~= NO_ENTRY then
+    if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.is_successor) and {process_of(roster.entries[at]), peer and peer.process} or {}) do
-        if earlier ~= process_of(entry) then bar(earlier) end
+      for _, earlier in ipairs(not (is_entering and space.is_successor) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+        if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
-      set_entry(at, entry)
-      if not space.failovers and ids[at] ~= space.id then tell_old_clients(at, ids[at], process_of(entry)) end
+      Entries.set(at, entry)
+      if not space.failovers and ids[at] ~= space.id then OldClients.tell(at, ids[at], Entries.process_of(entry)) end
     end
   end
   space.view = space.view + 1
@@ -53,14 +52,14 @@ end
 
 -- Gives up a member's process, whose place an operator has given to another server.
 function vacate(id)
-  if space.roster then set_entry(place_of_member(id), NO_ENTRY) end
+  if space.roster then Entries.set(Entries.place_of(id), Entries.NONE) end
   space.view = space.view + 1
 end
 
 -- Notes a further address of a member, if this is its process.
 function locate(id, process, address)
   local peer = space.roster and space.peers[id]
-  if peer and process_of(space.roster.entries[place_of_member(id)] or '') == process then add_address(peer, address) end
+  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then Members.add_address(peer, address) end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
@@ -78,7 +77,7 @@ end
 function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
   if space.process ~= process or not roster or roster.epoch ~= epoch then return end
-  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or ALL_HEARD)
+  heard = bit.bor(roster.heard, not space.failovers and tonumber(heard or '') or Entries.ALL_HEARD)
   if roster.is_confirmed and heard == roster.heard then return end
   roster.is_confirmed, roster.heard = true, heard
   local wait_ms = min(tonumber(wait or '') or math.huge, QUARANTINE_MS_MAX)
@@ -91,7 +90,7 @@ function confirm(process, epoch, wait, rest, heard)
   end
   if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
   space.is_successor = false
-  if space.lack or space.failovers or wait_ms > 0 then begin_copying() end
+  if space.lack or space.failovers or wait_ms > 0 then Entries.begin_copying() end
 end
 
 -- Returns EPOCH CONFIRMED MS ENTRY,... MS,... HEARD or an empty text if there is no roster. The first MS is its age. The others tell for

@@ -3,7 +3,7 @@
 -- luacheck: read globals is_for_failovers promotion_id new_space read_record random_id clock_by_record write_record hold_votes start_quarantine
 -- luacheck: read globals handle_loss quarantine_left_ms compare_mark inspected_us is_promoted has_replicated history is_cluster CLUSTER
 -- luacheck: read globals counts_only_writes check_write may_lock_all adopt_counters adopt_expected
--- luacheck: read globals wait_for_memory quarantine_for_ms draw_process start_roster begin_copying
+-- luacheck: read globals wait_for_memory quarantine_for_ms Entries Members
 --
 -- Compares a space's memory with its data. The server must have been inspected first.
 
@@ -86,10 +86,10 @@ function settle(name)
       space.loss = loss
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
-      space.process, is_successor = space.process or draw_process(), space.started == '1'
+      space.process, is_successor = space.process or Members.draw_process(), space.started == '1'
       space.is_successor = is_successor
-      start_roster()
-      if is_successor then begin_copying() end
+      Entries.start_roster()
+      if is_successor then Entries.begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
       is_doubtful, space.is_promoted = is_promoted, is_promoted
     end

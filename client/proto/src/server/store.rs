@@ -86,6 +86,9 @@ impl Store {
             return Ok(BatchReply::NotAdmitted("it does not vote as this member of this set".into()));
         }
         admission.voted_us = server_time_us;
+        if admission.quarantine_left_ms(server_time_us) == 0 {
+            admission.counted_us = server_time_us;
+        }
         let mut batch = self.batch(space, server_time_us);
         let replies = operations.iter().map(|operation| batch.run(operation)).collect();
         Ok(BatchReply::Done { server_time_us: Some(server_time_us), replies })

@@ -1,7 +1,6 @@
 -- luacheck: globals functions space spaces has_voted
 -- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
--- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes member_ids new_roster start_roster outlast
--- luacheck: read globals ALL_HEARD
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes Entries Members
 --
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
@@ -15,7 +14,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
   'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'is_successor', 'lack', 'has_copies',
-  'unmarked_until_us', 'paged_until_us'}
+  'counted_us', 'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
 function functions.lh_depart(arguments)
@@ -78,13 +77,14 @@ local function take_old_space(state, has_copies)
   end
   -- It has served only clients of 0.2.0, and their peers become its roster.
   space.firm_until_us, space.unmarked_until_us = space.quarantine_until_us, max(space.keys_until_us, now_us + outlasting_ms(space.ttl_ms) * 1000)
-  if space.roster then space.roster.outlasted_us, space.roster.heard = new_roster().outlasted_us, ALL_HEARD end
+  space.counted_us = space.voted_us
+  if space.roster then space.roster.outlasted_us, space.roster.heard = Entries.new_roster().outlasted_us, Entries.ALL_HEARD end
   if space.failovers or not space.voter then return end
   for _, peer in pairs(space.peers) do
     if peer.next and now_us >= peer.next_us then peer.process, peer.next = peer.next, nil end
   end
-  start_roster()
-  for at, id in ipairs(member_ids()) do outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
+  Entries.start_roster()
+  for at, id in ipairs(Members.ids()) do Entries.outlast(at, space.peers[id] and space.peers[id].next and space.peers[id].next_us or 0) end
 end
 
 function functions.lh_arrive(arguments)

@@ -24,15 +24,21 @@ impl<'a> Present<'a> {
     }
 
     /// Whether the process is confirmed, and none of these members may have a lease with a predecessor that it has not waited for.
-    pub(super) fn is_confirmed_beside<'b>(&self, mut all: impl Iterator<Item = Present<'b>>) -> bool {
+    pub(super) fn is_confirmed_beside(&self, witnesses: &[Present<'_>]) -> bool {
         let Some(own) = self.reply.roster.as_ref().filter(|own| own.is_confirmed) else { return false };
-        all.all(|other| {
+        let is_unheard = |other: &&Present<'_>| other.member != self.member && own.heard & other.bit() == 0;
+        !witnesses.iter().filter(is_unheard).any(|other| {
             let outlasted_ms =
                 other.reply.roster.as_ref().and_then(|theirs| theirs.outlasted_ms.get(self.member));
-            other.member == self.member
-                || own.heard & other.bit() != 0
-                || outlasted_ms.is_none_or(|&ms| ms == 0)
+            outlasted_ms.is_some_and(|&ms| ms > 0) || other.disputes(self.member, self.reply.process)
         })
+    }
+
+    /// Whether it counts another process as this member. What a new process has from its record says nothing.
+    fn disputes(&self, member: usize, process: ProcessId) -> bool {
+        let roster = self.roster().filter(|roster| roster.epoch > 0 || self.reply.lack.is_none());
+        let named = roster.and_then(|roster| roster.entries.get(member));
+        named.is_some_and(|named| ![ProcessId::NOBODY, process].contains(&named.process))
     }
 
     /// Its member's bit in a confirmation. A record with too many members cannot be confirmed.
@@ -139,10 +145,24 @@ impl Membership {
         })
     }
 
+    /// Whether a client asks this process to accept rosters. If not, the others must not wait for it.
+    pub(super) fn takes_part(&self, one: &Present<'_>, record: &SetRecord) -> bool {
+        let is_fit = || {
+            self.obstacle(one.endpoint, one.reply).is_none()
+                && self.clock_error(one.endpoint).is_none()
+                && self.misplaced(one.endpoint, one.reply, record).is_none()
+                && !(one.reply.is_inherited && self.needs_operator)
+        };
+        self.answers(one.endpoint) && (record.failovers || is_fit())
+    }
+
     /// The largest group of confirmed processes that agree with each other.
     pub(super) fn largest_group(&self, record: &SetRecord) -> Vec<Confirmed> {
+        // The word of any other could keep a process out for ever, because nobody would ask it to accept that one.
+        let is_witness = |one: &Present<'_>| self.takes_part(one, record) && self.is_at_home(one.endpoint);
+        let witnesses = Vec::from_iter(self.present(record).filter(is_witness));
         let confirmed = |one @ Present { endpoint, member, reply }: Present<'_>| {
-            let roster = one.roster().filter(|_| one.is_confirmed_beside(self.present(record)))?;
+            let roster = one.roster().filter(|_| one.is_confirmed_beside(&witnesses))?;
             let is_own = roster.entries.get(member)?.process == reply.process;
             is_own.then(|| Confirmed { endpoint, member, roster: roster.clone() })
         };
@@ -166,11 +186,10 @@ impl Membership {
     /// What speaks against a group of an ordinary set. A member that was silent may have granted leases with a process that the
     /// others have given up. So its word wins until it has accepted the new one.
     fn doubts(&self, record: &SetRecord, group: &[&Confirmed]) -> (usize, u32) {
-        let disputes = |one: &Present<'_>, process: &Confirmed| {
-            let named = one.roster().and_then(|roster| roster.entries.get(process.member));
-            named.is_some_and(|named| ![ProcessId::NOBODY, process.entry().process].contains(&named.process))
+        let disputed = |one: Present<'_>| {
+            group.iter().filter(|own| one.disputes(own.member, own.entry().process)).count()
         };
-        let disputes = self.present(record).map(|one| group.iter().filter(|own| disputes(&one, own)).count());
+        let disputes = self.present(record).map(disputed);
         let entered = group.iter().map(|process| process.entry().since);
         // Without a majority, only a roster vouches for a process.
         let newness = if group.len() > record.members.len() / 2 {

@@ -107,15 +107,8 @@ impl Membership {
 
     fn candidates<'a>(&'a self, record: &'a SetRecord, group: &[Confirmed]) -> Vec<Option<Present<'a>>> {
         let is_in_group = |one: &Present<'_>| group.iter().any(|kept| kept.endpoint == one.endpoint);
-        // Any other is not asked, so the others must not wait for it.
-        let takes_part = |one: &Present<'_>| {
-            let is_fit = record.failovers
-                || self.obstacle(one.endpoint, one.reply).is_none()
-                    && self.clock_error(one.endpoint).is_none()
-                    && self.misplaced(one.endpoint, one.reply, record).is_none()
-                    && !(one.reply.is_inherited && self.needs_operator);
-            is_fit && !self.known(one.endpoint).is_down && (one.reply.is_named || is_in_group(one))
-        };
+        let takes_part =
+            |one: &Present<'_>| self.takes_part(one, record) && (one.reply.is_named || is_in_group(one));
         // Of two servers with one member's data, the one that votes keeps the place.
         let best = |member| {
             let twins = self.present(record).filter(|one| one.member == member && takes_part(one));
@@ -144,10 +137,13 @@ fn next_roster(all: &Candidates<'_>, group: &[Confirmed], epoch: u32) -> Roster 
     let kept = if is_vouched(group, all.len()) { group } else { &[] };
     let entry = |(member, one): (usize, &Option<Present<'_>>)| {
         let Some(one) = one else {
-            // Those that enter learn a silent member's entry from the others.
+            // Those that enter learn a silent member's entry from the others, unless one of them would refuse it.
+            let is_barred =
+                |entry: &Entry| all.iter().flatten().any(|one| one.reply.barred.contains(&entry.process));
             let mut known =
                 kept.iter().map(|kept| kept.roster.entries.get(member).copied().unwrap_or(Entry::NONE));
-            return known.next().filter(|first| known.all(|other| other == *first)).unwrap_or(Entry::NONE);
+            let agreed = known.next().filter(|first| known.all(|other| other == *first) && !is_barred(first));
+            return agreed.unwrap_or(Entry::NONE);
         };
         let own = kept.iter().find(|kept| kept.endpoint == one.endpoint);
         own.map_or(Entry { process: one.reply.process, since: epoch }, Confirmed::entry)
@@ -172,7 +168,8 @@ fn finishing(
     }
     let waiting = Vec::from_iter(present().filter(|one| !has_accepted(one)));
     let Some(first) = waiting.first() else {
-        let unconfirmed = present().filter(|one| !one.is_confirmed_beside(present().copied()));
+        let witnesses = Vec::from_iter(present().copied());
+        let unconfirmed = present().filter(|one| !one.is_confirmed_beside(&witnesses));
         return Some(Progress::Confirming(
             unconfirmed.filter_map(|one| confirmation(record, all, one, &rest_ms)).collect(),
         ));
