@@ -441,7 +441,6 @@ function new_space(name, earlier)
     view = 0, peers = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
-    is_successor = false,     -- whether its member had an earlier process, and this one was never confirmed
     lack = nil,               -- what it has still to copy: see catch_up.lua
     copying_until_us = 0,     -- until then, a page may be on its way
     has_copies = false,       -- whether it has copied a lock
@@ -1325,7 +1324,6 @@ function settle(name)
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
       space.process, is_successor = space.process or Members.draw_process(), space.started == '1'
-      space.is_successor = is_successor
       Entries.start_roster()
       if is_successor then Entries.begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.
@@ -2232,7 +2230,7 @@ function propose(epoch, ...)
     if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.is_successor) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+      for _, earlier in ipairs(not (is_entering and space.counted_us == 0) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
         if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
       Entries.set(at, entry)
@@ -2265,7 +2263,7 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
--- `rest` is the longest quarantine of those members. It matters only for what came before this process.
+-- `rest` is the longest quarantine of those members. It matters only to a process that has not voted yet.
 -- `heard` has a bit for each of them. One that was silent may name a longer time later, with a further confirmation.
 function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
@@ -2281,8 +2279,7 @@ function confirm(process, epoch, wait, rest, heard)
   elseif wait_ms > 0 then
     wait_for_memory(wait_ms, quarantine_left_ms() > 0 and space.quarantine_reason or REPLACED)
   end
-  if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
-  space.is_successor = false
+  if space.counted_us == 0 then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
   if space.lack or space.failovers or wait_ms > 0 then Entries.begin_copying() end
 end
 
@@ -2417,7 +2414,7 @@ local function copy_note(name, text, left_ms)
   local kind, rest = byte(name), sub(name, 2)
   has_voted[space.name] = true -- its set has
   -- The added millisecond makes up for the rounding of both clocks.
-  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + (min(left_ms, space.ttl_ms) + 1) * 1000) end
+  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
   if kind == REVOCATION then
     set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
   elseif kind == START then
@@ -2550,7 +2547,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  space.process, space.barred, space.is_successor, space.lack = Members.draw_process(), '', started == '1', nil
+  space.process, space.barred, space.lack = Members.draw_process(), '', nil
   Entries.start_roster()
 end
 
@@ -2882,7 +2879,7 @@ local HANDOVER_MS = 10000
 local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'members', 'from', 'voter', 'quarantine_until_us',
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
-  'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'is_successor', 'lack', 'has_copies',
+  'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'lack', 'has_copies',
   'counted_us', 'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 

@@ -17,6 +17,9 @@ use leasehold_test_servers::{self as servers, CommandError, Server};
 /// The space used by the tests.
 pub const SPACE: &str = "lh@0";
 
+/// Follows a voter text whose mark is left out.
+const UNMARKED: char = '!';
+
 /// The same, for the client's encoder.
 pub fn space() -> Space {
     Space { namespace: "lh".to_owned(), database: 0 }
@@ -40,7 +43,16 @@ pub fn call(server: &Server, function: &str, rest: &[&str]) -> Result<servers::R
 pub fn join(server: &Server, request: &JoinRequest) -> Result<JoinReply, String> {
     let arguments = Arguments::encode_join(request);
     let reply = call(server, "lh_join", &with(&[SPACE], &arguments))?;
-    Ok(decode_join(fields(&reply).into_iter()).unwrap())
+    let mut fields = fields(&reply);
+    if fields[1] == Field::Int(16) {
+        fields.extend([Field::Int(0), Field::Text(b"-"), Field::Text(b""), Field::Text(b"")]);
+    }
+    Ok(decode_join(fields.into_iter()).unwrap())
+}
+
+/// A voter text with which these functions send a batch as 0.2.0 does, without the mark.
+pub fn unmarked(voter: &str) -> String {
+    format!("{voter}{UNMARKED}")
 }
 
 /// The record of each name.
@@ -85,8 +97,8 @@ pub fn next_version() -> Library {
     let version = |number| format!("\nlocal LIBRARY_VERSION = {number}\n");
     let changes = [
         (version(LIBRARY_VERSION), version(LIBRARY_VERSION + 1)),
-        (" promotion=%s',".to_owned(), " promotion=%s color=red',".to_owned()),
-        ("keys_until_us and 1 or 0}".to_owned(), "keys_until_us and 1 or 0, 'red'}".to_owned()),
+        (" replaced=%s',".to_owned(), " replaced=%s color=red',".to_owned()),
+        ("lack_text()}".to_owned(), "lack_text(), 'red'}".to_owned()),
     ];
     let text = changes.iter().fold(LIBRARY.to_owned(), |text, (now, next)| {
         assert_eq!(text.matches(now).count(), 1, "{now}");
@@ -117,7 +129,10 @@ fn run_with(
     operations: &[Operation],
     arguments: &Arguments,
 ) -> Result<BatchReply, String> {
-    let reply = call(server, function, &with(&[], arguments))?;
+    let mark = format!("{UNMARKED}+");
+    let words =
+        Vec::from_iter(with(&[], arguments).into_iter().map(|word| word.strip_suffix(&mark).unwrap_or(word)));
+    let reply = call(server, function, &words)?;
     let read = match reply.integer() {
         Some(number) => decode_number(number, operations),
         None => decode_batch(fields(&reply).into_iter(), operations.len()),

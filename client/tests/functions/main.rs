@@ -24,6 +24,8 @@ mod memory_bounds;
 mod memory_limit;
 mod new_servers;
 #[cfg(target_os = "linux")]
+mod old_clients;
+#[cfg(target_os = "linux")]
 mod old_keys;
 #[cfg(target_os = "linux")]
 mod queue_limits;

@@ -52,12 +52,13 @@ impl VotingServer {
         Self::with_still_clock(ServerOptions::default().cache())
     }
 
-    /// A server whose clock stands still, with library 16.
+    /// A server whose clock stands still, with library 16. It is asked as by a client of 0.2.0.
     #[cfg(target_os = "linux")]
     pub(crate) fn released(options: ServerOptions) -> Self {
         let server = Server::start(ServerOptions { own_clock: true, ..options }).unwrap();
         server.set_clock_rate(-1_000_000).unwrap();
-        Self::with_library(server, library::released(16).text)
+        let released = Self::with_library(server, library::released(16).text);
+        Self { voter: library::unmarked(&released.voter), ..released }
     }
 
     /// Makes a new server vote.

@@ -53,7 +53,7 @@ local function copy_note(name, text, left_ms)
   local kind, rest = byte(name), sub(name, 2)
   has_voted[space.name] = true -- its set has
   -- The added millisecond makes up for the rounding of both clocks.
-  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + (min(left_ms, space.ttl_ms) + 1) * 1000) end
+  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
   if kind == REVOCATION then
     set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
   elseif kind == START then

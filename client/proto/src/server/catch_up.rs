@@ -90,7 +90,7 @@ impl Batch<'_> {
         match kind {
             NoteKind::Lock => {
                 // The added millisecond makes up for the rounding of both clocks.
-                let end_us = self.end_us(left_ms.min(self.admission.ttl_ms().into()) + 1);
+                let end_us = self.end_us((left_ms + 1).min(self.admission.ttl_ms().into()));
                 let key = self.space.lock_prefix() + name;
                 return Lock::parse(text, 0).is_some_and(|lock| self.copy_lock(&key, lock, end_us));
             }

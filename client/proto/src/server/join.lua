@@ -78,7 +78,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
-  space.process, space.barred, space.is_successor, space.lack = Members.draw_process(), '', started == '1', nil
+  space.process, space.barred, space.lack = Members.draw_process(), '', nil
   Entries.start_roster()
 end
 

@@ -78,7 +78,6 @@ function new_space(name, earlier)
     view = 0, peers = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
-    is_successor = false,     -- whether its member had an earlier process, and this one was never confirmed
     lack = nil,               -- what it has still to copy: see catch_up.lua
     copying_until_us = 0,     -- until then, a page may be on its way
     has_copies = false,       -- whether it has copied a lock

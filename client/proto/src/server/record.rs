@@ -76,8 +76,6 @@ pub(super) struct AdmissionRecord {
     pub(super) roster: Option<Entries>,
     /// The processes that never return, the latest first.
     pub(super) barred: Vec<ProcessId>,
-    /// Whether its member had an earlier process, and this one was never confirmed.
-    pub(super) is_successor: bool,
     pub(super) lack: Option<Copying>,
     /// Until then, a page may be on its way.
     pub(super) copying_until_us: u64,
@@ -149,7 +147,6 @@ impl AdmissionRecord {
             view: 0,
             roster: None,
             barred: Vec::new(),
-            is_successor: false,
             lack: None,
             copying_until_us: 0,
             has_copies: false,
@@ -321,7 +318,7 @@ impl AdmissionRecord {
     pub(super) fn enter(&mut self, record: &SetRecord, process_bits: u64, is_founder: bool) {
         self.set = Some(record.clone());
         (self.peers, self.roster, self.lack, self.barred) = (Peers::default(), None, None, Vec::new());
-        (self.is_founder, self.is_successor) = (is_founder, !is_founder);
+        self.is_founder = is_founder;
         self.inherited_until_us = 0;
         self.draw_process(process_bits);
     }

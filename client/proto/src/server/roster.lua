@@ -39,7 +39,7 @@ function propose(epoch, ...)
     if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.is_successor) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+      for _, earlier in ipairs(not (is_entering and space.counted_us == 0) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
         if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
       Entries.set(at, entry)
@@ -72,7 +72,7 @@ end
 
 -- `wait` is the longest time that the other members have named. Without it, the process waits for the longest TTL of any set. Its own
 -- record limits neither: a replica may have missed a set with a longer TTL, and a set may wait for the leases of an earlier one.
--- `rest` is the longest quarantine of those members. It matters only for what came before this process.
+-- `rest` is the longest quarantine of those members. It matters only to a process that has not voted yet.
 -- `heard` has a bit for each of them. One that was silent may name a longer time later, with a further confirmation.
 function confirm(process, epoch, wait, rest, heard)
   local roster = space.roster
@@ -88,8 +88,7 @@ function confirm(process, epoch, wait, rest, heard)
   elseif wait_ms > 0 then
     wait_for_memory(wait_ms, quarantine_left_ms() > 0 and space.quarantine_reason or REPLACED)
   end
-  if space.is_successor then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
-  space.is_successor = false
+  if space.counted_us == 0 then wait_with_others(min(tonumber(rest or 0) or 0, QUARANTINE_MS_MAX)) end
   if space.lack or space.failovers or wait_ms > 0 then Entries.begin_copying() end
 end
 

@@ -32,7 +32,7 @@ impl AdmissionRecord {
         let pairs = own.roster.entries.clone().into_iter().zip(roster.entries.iter().copied()).enumerate();
         for (at, (earlier, entry)) in pairs.filter(|(_, (old, new))| new != old && *new != Entry::NONE) {
             // What a new process has is no evidence: it may come from an old record.
-            if !(is_entering && self.is_successor) && earlier.process != entry.process {
+            if !(is_entering && self.counted_us == 0) && earlier.process != entry.process {
                 self.bar(earlier.process);
             }
             self.set_entry(at, entry, now_us);
@@ -91,7 +91,7 @@ impl AdmissionRecord {
             };
             self.wait_for_memory(now_us, wait_ms, reason);
         }
-        if std::mem::take(&mut self.is_successor) {
+        if self.counted_us == 0 {
             self.wait_with_others(now_us, rest_ms.min(QUARANTINE_MS_MAX));
         }
         if self.lack.is_some() || self.is_for_failovers() || wait_ms > 0 {

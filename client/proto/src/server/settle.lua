@@ -87,7 +87,6 @@ function settle(name)
       -- Without a set, the server gets a new id, so that it ignores late requests to the endpoint that its data came from.
       if space.set == '-' then space.id = random_id() end
       space.process, is_successor = space.process or Members.draw_process(), space.started == '1'
-      space.is_successor = is_successor
       Entries.start_roster()
       if is_successor then Entries.begin_copying() end
       -- A replica may have missed any number of later sets, also the one that is made for failovers.

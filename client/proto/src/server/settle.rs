@@ -72,9 +72,8 @@ impl LibraryMemory {
                     if read.set.is_none() {
                         read.id = self.random_id();
                     }
-                    read.is_successor = read.voter.is_some();
                     read.start_roster(now_us);
-                    if read.is_successor {
+                    if read.voter.is_some() {
                         read.begin_copying(now_us);
                     }
                     read

@@ -26,17 +26,19 @@ impl<'a> Present<'a> {
     /// Whether the process is confirmed, and none of these members may have a lease with a predecessor that it has not waited for.
     pub(super) fn is_confirmed_beside(&self, witnesses: &[Present<'_>]) -> bool {
         let Some(own) = self.reply.roster.as_ref().filter(|own| own.is_confirmed) else { return false };
-        let is_unheard = |other: &&Present<'_>| other.member != self.member && own.heard & other.bit() == 0;
-        !witnesses.iter().filter(is_unheard).any(|other| {
-            let outlasted_ms =
-                other.reply.roster.as_ref().and_then(|theirs| theirs.outlasted_ms.get(self.member));
-            outlasted_ms.is_some_and(|&ms| ms > 0) || other.disputes(self.member, self.reply.process)
+        let entry = own.roster.entries.get(self.member);
+        !witnesses.iter().filter(|other| other.member != self.member).any(|other| {
+            let Some(theirs) = &other.reply.roster else { return false };
+            let is_heard = own.heard & other.bit() != 0 && theirs.roster.entries.get(self.member) == entry;
+            let has_leases = theirs.outlasted_ms.get(self.member).is_some_and(|&ms| ms > 0);
+            !is_heard && (has_leases || other.disputes(self.member, self.reply.process))
         })
     }
 
-    /// Whether it counts another process as this member. What a new process has from its record says nothing.
+    /// Whether it counts another process as this member. One that has just restarted has only what an old record may say.
     fn disputes(&self, member: usize, process: ProcessId) -> bool {
-        let roster = self.roster().filter(|roster| roster.epoch > 0 || self.reply.lack.is_none());
+        let has_restarted = self.reply.lack.is_some() && self.reply.quarantine.is_some();
+        let roster = self.roster().filter(|roster| roster.epoch > 0 || !has_restarted);
         let named = roster.and_then(|roster| roster.entries.get(member));
         named.is_some_and(|named| ![ProcessId::NOBODY, process].contains(&named.process))
     }
@@ -158,8 +160,11 @@ impl Membership {
 
     /// The largest group of confirmed processes that agree with each other.
     pub(super) fn largest_group(&self, record: &SetRecord) -> Vec<Confirmed> {
-        // The word of any other could keep a process out for ever, because nobody would ask it to accept that one.
-        let is_witness = |one: &Present<'_>| self.takes_part(one, record) && self.is_at_home(one.endpoint);
+        // The word of any other could keep a process out for ever, because nobody would ask it to accept that one. In a
+        // set for failovers, every member has had its say before a confirmation.
+        let is_witness = |one: &Present<'_>| {
+            !record.failovers && self.takes_part(one, record) && self.is_at_home(one.endpoint)
+        };
         let witnesses = Vec::from_iter(self.present(record).filter(is_witness));
         let confirmed = |one @ Present { endpoint, member, reply }: Present<'_>| {
             let roster = one.roster().filter(|_| one.is_confirmed_beside(&witnesses))?;
