@@ -45,10 +45,18 @@
 //!   client reads the members' state in the step that acts on it, and a vote's reply arrives at once or never. A new
 //!   process of an ordinary set starts with library 17.
 //! * `succession` has grace locks only as copies, and stores a job's start with the vote for its lease. A clock's jump is
-//!   noticed at once, and a move is only its wait. It leaves out revocations, addresses, servers without room, and the
-//!   `hold` of 0.2.0, whose clients also wait by themselves. It shows that progress is possible, but not that it is certain.
+//!   noticed at once, and a move is only its wait. It leaves out revocations, addresses, servers without room, and
+//!   the expiry of a release's tombstone. The `hold` of 0.2.0 is only a short quarantine, because those clients also wait by
+//!   themselves. It shows that progress is possible, but not that it is certain.
+//! * In `succession`, a client counts any two confirmed processes that agree and that no member disputes. The real client
+//!   counts only its largest group. A process enters again for a moment if a proposal leaves a member out, so "only a new
+//!   process waits" then checks only for a quarantine.
+//! * With several restarts and only new clients, `succession` leaves out the waits that members name for their own votes.
+//!   Everywhere, it leaves out that catching up counts as a vote. Both would only delay a process.
 //! * `succession` does not combine all faults. Its set of five has one restart. An old process beside a silent member, and
-//!   two old processes at once, can cause two holders.
+//!   two old processes at once, can cause two holders. For new clients, a member with library 16 counts as silent.
+//! * `succession` excuses one repeated job, which 0.2.0 repeats too. A standby, or the successor of a process that kept
+//!   running, is confirmed when the others' votes have ended. It then has no doubt about a start that it has missed.
 //! * `records` makes each move and each change of the roster a single step, and watches one lease. If a move
 //!   replaces servers, the members that stay keep their record.
 //! * `directory` has no tokens, and does not check progress.

@@ -173,26 +173,38 @@ pub enum ModelMutation {
     FirmWaitEnded,
     /// a confirmation ignores the others' votes
     OutlastedIgnored,
-    /// a blank server makes the others enter again
-    NewcomerHeeded,
+    /// the largest group enters again
+    GroupEnters,
+    /// each confirmation passes on the others' waits
+    WaitAlwaysInherited,
     /// a confirmation ignores the others' waits
     WitnessWaitIgnored,
     /// a confirmation adds no doubt about jobs
     ConfirmedWithoutDoubt,
-    /// a late member takes a process without a wait
-    BusyMemberKeepsEntry,
-    /// a late member's earlier votes are ignored
-    OutlastingMemberKeepsEntry,
-    /// a confirmation skips a member that was named
-    NamedMemberSkipped,
-    /// one epoch names different members
-    EpochOmitsMembers,
+    /// a member that was heard never disagrees
+    HeardForGood,
+    /// a member is heard for a later entry too
+    HeardForAnyEntry,
+    /// a voter without a roster disputes nobody
+    VotingNewcomerIgnored,
+    /// a client ignores a late member's votes
+    UnheardVotesIgnored,
+    /// a further confirmation adds no wait
+    FurtherWaitIgnored,
+    /// a process enters, and keeps whom it has heard
+    HeardKept,
+    /// a short quarantine hides a member's votes
+    QuarantineHidesVotes,
     /// a client ignores a member that disagrees
     DisputeIgnored,
     /// a roster brings a barred process back
     BarredProposed,
     /// a rival runs beside a silent member
     RivalBesideSilence,
+    /// a rival runs beside a member with library 16
+    RivalBesideOldLibrary,
+    /// a rival enters a TTL after a job's start
+    RivalAfterIdleTtl,
     /// pages follow an unmarked vote
     PagesAfterUnmarked,
     /// an unmarked vote follows a page
@@ -205,6 +217,10 @@ pub enum ModelMutation {
     ApplicationUntimed,
     /// a roster ignores the last application
     RosterReturnsAtOnce,
+    /// a roster drops a pending process's timer
+    RosterDropsTimer,
+    /// a process waits after an objection
+    ObjectionLeavesWait,
     /// a barred process is introduced
     BarredIntroduced,
     /// pages follow an upgrade at once

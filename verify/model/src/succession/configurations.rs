@@ -27,6 +27,8 @@ const PLAIN: Succession = Succession {
     jumps: 0,
     old_clients: &[],
     introductions: 0,
+    holds: 0,
+    is_cut_off: false,
     old_libraries: &[],
     expected: &[GRANTED_EARLY],
 };
@@ -38,6 +40,8 @@ pub fn all() -> Vec<(&'static str, bool, Succession)> {
     let two = Succession { replaced: &[0, 1], rosters: 2, ..one };
     let failover = Succession { is_for_failovers: true, changes: &[Survivor], ..one };
     let mixed = Succession { old_clients: &[X], introductions: 2, ..one };
+    let returning = Succession { changes: &[Survivor], introductions: 3, ..mixed };
+    let cut_off = Succession { is_cut_off: true, expected: &[SUCCEEDED], ..returning };
     vec![
         (
             "succession, one server",
@@ -213,6 +217,42 @@ pub fn all() -> Vec<(&'static str, bool, Succession)> {
             },
         ),
         (
+            "0.2.0 delays a member, a standby",
+            true,
+            Succession {
+                ttl: 2,
+                start: Start::Held,
+                changes: &[Standby],
+                holds: 1,
+                expected: &[RENEWED_EARLY],
+                ..one
+            },
+        ),
+        (
+            "0.2.0 objects to a copy",
+            true,
+            Succession { changes: &[Survivor], rosters: 0, expected: &[UNDISTURBED], ..mixed },
+        ),
+        ("0.2.0 holds, an old process applies", false, returning),
+        ("0.2.0 is cut off, applications", true, Succession { rosters: 0, introductions: 4, ..cut_off }),
+        (
+            "0.2.0 is cut off, a silent member",
+            false,
+            Succession { start: Start::CaughtUp, introductions: 1, silences: 1, ..cut_off },
+        ),
+        (
+            "0.2.0 introduces a standby, one is behind",
+            true,
+            Succession {
+                start: Start::OneBehind,
+                changes: &[Standby],
+                rosters: 0,
+                introductions: 2,
+                expected: &[SUCCEEDED],
+                ..one
+            },
+        ),
+        (
             "upgrade, a standby",
             true,
             Succession {
@@ -266,17 +306,23 @@ pub fn mutations() -> Vec<(ModelMutation, &'static str, &'static str)> {
         (M::NoMemoryWait, "succession, one server", EXCLUSION),
         (M::FirmWaitEnded, "succession, a wrong clock, a restart", EXCLUSION),
         (M::OutlastedIgnored, "succession, a standby", EXCLUSION),
-        (M::NewcomerHeeded, "succession, a restart, a contender", UNDISTURBED),
+        (M::GroupEnters, "succession, a restart, a contender", UNDISTURBED),
+        (M::WaitAlwaysInherited, "succession, a restart, a contender", UNDISTURBED),
         (M::WitnessWaitIgnored, "succession, a wrong clock, a standby", EXCLUSION),
         (M::ConfirmedWithoutDoubt, "succession, jobs, a rival", START_KNOWN),
-        (M::BusyMemberKeepsEntry, "succession, a standby", EXCLUSION),
-        (M::OutlastingMemberKeepsEntry, "succession, an old process", EXCLUSION),
-        (M::NamedMemberSkipped, "succession, a standby", EXCLUSION),
-        (M::EpochOmitsMembers, "succession, a standby", EXCLUSION),
+        (M::HeardForGood, "0.2.0 is cut off, applications", EXCLUSION),
+        (M::UnheardVotesIgnored, "succession, a standby", EXCLUSION),
+        (M::FurtherWaitIgnored, "succession, a standby", EXCLUSION),
+        (M::HeardForAnyEntry, "0.2.0 is cut off, a silent member", EXCLUSION),
+        (M::VotingNewcomerIgnored, "0.2.0 introduces a standby, one is behind", EXCLUSION),
+        (M::HeardKept, "0.2.0 is cut off, a silent member", EXCLUSION),
+        (M::QuarantineHidesVotes, "0.2.0 delays a member, a standby", EXCLUSION),
         (M::DisputeIgnored, "succession, a standby", EXCLUSION),
         (M::BarredProposed, "succession, two old processes in turn", EXCLUSION),
-        // No rule closes this history: it is an exception to the promise.
+        // No rule closes these histories: they are exceptions to the promise.
         (M::RivalBesideSilence, "succession, a standby", EXCLUSION),
+        (M::RivalBesideOldLibrary, "upgrade, a standby", EXCLUSION),
+        (M::RivalAfterIdleTtl, "succession, jobs, a rival", START_KNOWN),
         // Clients of 0.2.0, and the upgrade.
         (M::PagesAfterUnmarked, "0.2.0 holds, a restart", EXCLUSION),
         (M::UnmarkedAfterPages, "0.2.0 holds, a restart", EXCLUSION),
@@ -284,6 +330,8 @@ pub fn mutations() -> Vec<(ModelMutation, &'static str, &'static str)> {
         (M::SucceedsAtOnce, "0.2.0 alone, a restart or a rival", EXCLUSION),
         (M::ApplicationUntimed, "0.2.0 holds, a rival", EXCLUSION),
         (M::RosterReturnsAtOnce, "0.2.0 holds, a rival", EXCLUSION),
+        (M::RosterDropsTimer, "0.2.0 holds, an old process applies", EXCLUSION),
+        (M::ObjectionLeavesWait, "0.2.0 objects to a copy", UNDISTURBED),
         (M::BarredIntroduced, "0.2.0 holds, two old processes in turn", EXCLUSION),
         (M::PagesAfterUpgrade, "upgrade, a standby", EXCLUSION),
         (M::UpgradeDropsTimer, "upgrade, a standby", EXCLUSION),

@@ -26,7 +26,9 @@ impl Succession {
         let replaced = &self.replaced[..usize::from(state.replaced)];
         if self.is_in_turn && self.has_rivals() && (is_behind || replaced != self.replaced) {
             steps.retain(|step| match *step {
-                SuccessionStep::Propose { reached } => replaced.iter().all(|&old| reached & bit(old) == 0),
+                SuccessionStep::Propose { reached } | SuccessionStep::Confirm { reached, .. } => {
+                    replaced.iter().all(|&old| reached & bit(old) == 0)
+                }
                 SuccessionStep::Silence { .. } | SuccessionStep::Introduce { .. } => false,
                 _ => true,
             });
@@ -38,7 +40,13 @@ impl Succession {
         let process = self.members + usize::from(state.replaced);
         let old = state.running().filter(|(_, this)| this.member() == member).last().map(|(at, _)| at);
         let old = old.expect("no configuration replaces a dead member");
-        let mut new = Process { runs: true, member: number(member), is_behind: true, ..Process::default() };
+        let mut new = Process {
+            runs: true,
+            member: number(member),
+            is_behind: true,
+            is_successor: true,
+            ..Process::default()
+        };
         if !self.is_for_failovers {
             match change {
                 Change::Blank => {}
@@ -82,7 +90,7 @@ impl Succession {
     pub(super) fn jump(&self, state: &mut SuccessionState, process: usize) {
         let this = &mut state.processes[process];
         (this.lock, this.grace) = (None, None);
-        (this.voted, this.outlasted, this.memory_wait, this.inherited_wait) = (0, 0, 0, 0);
+        (this.voted, this.outlasted, this.memory_wait, this.inherited_wait) = Default::default();
         this.firm_wait = self.ttl;
         state.jumps += 1;
     }

@@ -6,10 +6,12 @@
 //!
 //! A *rival* is an old process that keeps running, or a standby whose quarantine ended long ago. An ordinary set promises
 //! nothing for a rival beside a silent member. So in such configurations, silence is part of the state, and Y asks only
-//! while nobody is silent. In the other ordinary configurations, each step may treat any minority as silent.
+//! while nobody is silent. For new clients, a member with library 16 is silent too. In the other ordinary configurations,
+//! each step may treat any minority as silent.
 //!
 //! X may be cut off with an old process. But it heeds all members once a client of 0.2.0 has introduced a new process: the
 //! old one can then return, and beside a member that X does not hear, that gives two holders in 0.2.0 too.
+//! With [`Succession::is_cut_off`], X never heeds them, and Y asks only after X's grant, which is safe in 0.2.0.
 //!
 //! * [`state`]: processes, rosters, locks and clients, and how time passes.
 //! * `rosters`: proposing, accepting and confirming.
@@ -29,15 +31,15 @@ mod votes;
 
 use stateright::{Model, Property};
 
-use self::state::{Grant, Owner, Phase, SuccessionState};
+use self::state::{Grant, Owner, Phase, SuccessionState, bit};
 use crate::properties::{EXCLUSION, ORDER};
 use crate::rules::ModelMutation;
 
-/// The next holder does not repeat a job.
+/// The next holder does not repeat a job, unless it asks a rival that was confirmed without a wait and has not caught up.
 pub const START_KNOWN: &str = "a job's start is known or in doubt";
 /// A page does not undo a release.
 pub const STAYS_RELEASED: &str = "a released lease's copy does not stay";
-/// One restart interrupts no other member.
+/// One new process makes no other member wait. Another member enters again only if a proposal leaves a member out.
 pub const UNDISTURBED: &str = "only a new process waits";
 /// A new process votes, with or without a wait.
 pub const SUCCEEDED: &str = "a lease is granted with a new process";
@@ -68,6 +70,10 @@ pub enum Focus {
 pub enum Start {
     /// Nobody has a lock.
     Idle,
+    /// Nobody has a lock, and every process has caught up long ago.
+    CaughtUp,
+    /// Nobody has a lock. The last member votes, but its process has never caught up.
+    OneBehind,
     /// X holds its lease by the first majority of members.
     Held,
     /// X holds a lease of an earlier set, for which every member waits.
@@ -98,7 +104,8 @@ pub enum SuccessionStep {
     ClockJumps { process: usize },
     Propose { reached: u8 },
     Accept { process: usize },
-    Confirm { process: usize, witness: usize },
+    Follow { process: usize, source: usize },
+    Confirm { process: usize, reached: u8 },
     ReadPage { target: usize, source: usize },
     WritePage,
     Vote { client: Owner, process: usize, begins: bool, is_high: bool },
@@ -107,6 +114,7 @@ pub enum SuccessionStep {
     HandOver { begins: bool },
     Release { owner: Owner, process: usize },
     Introduce { witness: usize, process: usize },
+    Hold { process: usize },
     Upgrade { process: usize },
     Tick,
 }
@@ -147,6 +155,10 @@ pub struct Succession {
     pub old_clients: &'static [Owner],
     /// How many of their `introduce` requests may change something.
     pub introductions: u8,
+    /// How many times they may put a process into a quarantine of one tick.
+    pub holds: u8,
+    /// Whether X heeds only the members that vote for it. Y then asks only after X's grant.
+    pub is_cut_off: bool,
     /// The members that initially have library 16.
     pub old_libraries: &'static [usize],
     /// The properties of progress that it has.
@@ -160,6 +172,18 @@ impl Succession {
 
     const fn majority(&self) -> usize {
         self.members / 2 + 1
+    }
+
+    /// Whether processes note their last vote, and so name waits for it. Exclusion needs those only beside a rival or a client
+    /// of 0.2.0. With several restarts they would be too many states, so exclusion must hold without them there.
+    fn tracks_votes(&self) -> bool {
+        !self.is_for_failovers
+            && (self.has_rivals() || !self.old_clients.is_empty() || self.replaced.len() == 1)
+    }
+
+    /// The other members, as bits.
+    fn others(&self, member: usize) -> u8 {
+        (bit(self.members) - 1) & !bit(member)
     }
 
     /// Whether this is an ordinary set in which a new process may have a rival, or be one.
@@ -204,7 +228,8 @@ impl Model for Succession {
             S::ClockJumps { process } => self.jump(next, process),
             S::Propose { reached } => self.propose(next, reached)?,
             S::Accept { process } => self.accept(next, process)?,
-            S::Confirm { process, witness } => self.confirm(next, process, witness)?,
+            S::Follow { process, source } => self.follow(next, process, source)?,
+            S::Confirm { process, reached } => self.confirm(next, process, reached),
             S::ReadPage { target, source } => self.read_page(next, target, source)?,
             S::WritePage => self.write_page(next)?,
             S::Vote { client, process, begins, is_high } => {
@@ -215,12 +240,14 @@ impl Model for Succession {
             S::HandOver { begins } => self.hand_over(next, begins)?,
             S::Release { owner, process } => Self::release(next, owner, process)?,
             S::Introduce { witness, process } => self.introduce(next, witness, process)?,
+            S::Hold { process } => self.hold(next, process),
             S::Upgrade { process } => self.upgrade(next, process),
             S::Tick => next.tick(),
         }
         changed.forget_the_irrelevant();
         // Exclusion cannot fail after X's lease. A history goes on only for other properties, or for Y to be granted at all.
         let goes_on = matches!(self.focus, Focus::Tokens | Focus::Jobs | Focus::Releases)
+            || self.is_cut_off
             || self.start != Start::Idle && self.ttl == 1;
         let is_over = changed.phase == Phase::Granted && changed.lease == 0 && !goes_on;
         (changed != *state && !is_over).then_some(changed)
@@ -230,7 +257,8 @@ impl Model for Succession {
         let optional = [
             Property::always(UNDISTURBED, |model: &Self, state: &SuccessionState| {
                 state.running().all(|(process, this)| {
-                    process >= model.members || this.is_confirmed && this.quarantine() == 0
+                    process >= model.members
+                        || (this.is_confirmed || state.has_left_out) && this.quarantine() == 0
                 })
             }),
             Property::sometimes(SUCCEEDED, |_, state| grant_is(state, |grant| grant.has_new_process)),

@@ -27,7 +27,8 @@ impl Succession {
             this.served = self.ttl;
         }
         let is_copier = source >= self.members && self.breaks(ModelMutation::CopiesNotPassedOn);
-        let locks = [this.lock.filter(|lock| lock.is_sealed && !lock.is_key), this.grace];
+        let grace = this.grace.map(|grace| Lock { token: 0, ..grace });
+        let locks = [this.lock.filter(|lock| lock.is_sealed && !lock.is_key), grace];
         let rest = match self.mutation {
             Some(ModelMutation::MemoryWaitNotPassedOn) => this.firm_wait,
             Some(ModelMutation::FirmWaitNotPassedOn) => this.memory_wait,
@@ -55,6 +56,9 @@ impl Succession {
         if !(this.is_behind && this.is_confirmed && is_same) {
             return None;
         }
+        if !self.old_clients.is_empty() && !self.breaks(ModelMutation::UnmarkedAfterCatchingUp) {
+            this.served = self.ttl;
+        }
         self.store_records(this, &page);
         this.inherited_wait = this.inherited_wait.max(page.rest);
         this.copied |= bit(page.member);
@@ -77,10 +81,10 @@ impl Succession {
         {
             lock.is_sealed |= lock.token <= page.sealed;
         }
-        for (copy, is_grace) in page.locks.into_iter().zip([false, true]) {
+        for copy in page.locks {
             let is_released = this.has_seen_release && !self.breaks(ModelMutation::NoTombstone);
             if let Some(copy) = copy.filter(|copy| !(is_released && copy.owner == Owner::X)) {
-                self.store_copy(this, copy, is_grace);
+                self.store_copy(this, copy);
             }
         }
         this.gone |= page.gone;
@@ -88,11 +92,12 @@ impl Succession {
         this.inherits_doubt |= page.has_doubt;
     }
 
-    /// Stores a copy as the lock. If another owner has that, the copy takes the place of the grace lock.
-    fn store_copy(&self, this: &mut Process, copy: Lock, is_grace: bool) {
+    /// Stores a copy as the lock. If another owner has that, or its own has only the grace lock, it goes into the grace lock.
+    fn store_copy(&self, this: &mut Process, copy: Lock) {
         let copy = Lock { is_sealed: !self.breaks(ModelMutation::CopyUnsealed), ..copy };
         let is_taken = this.lock.is_some_and(|lock| lock.owner != copy.owner);
-        let slot = if is_grace || is_taken { &mut this.grace } else { &mut this.lock };
+        let is_graced = this.lock.is_none() && this.has_lock_of(copy.owner);
+        let slot = if is_graced || is_taken { &mut this.grace } else { &mut this.lock };
         *slot = match *slot {
             _ if is_taken && self.breaks(ModelMutation::OneOwnerCopied) => return,
             Some(old) if old.owner == copy.owner => Some(Lock { left: old.left.max(copy.left), ..old }),
@@ -112,7 +117,8 @@ impl Succession {
             this.firm_wait = 0;
         }
         this.has_doubt &= this.inherits_doubt;
-        this.is_behind = false;
+        this.is_excused &= this.inherits_doubt;
+        (this.is_behind, this.heard) = (false, self.others(this.member()));
         this.reset_cursors();
     }
 }

@@ -14,6 +14,11 @@ impl Process {
         std::array::from_fn(|at| Entry { process: counted(at), since: 0 })
     }
 
+    /// The process that an application displaces, and that an objection brings back.
+    pub(super) fn peer(&self, member: usize) -> u8 {
+        self.pending[member].map_or(self.entries[member].process, |pending| pending.previous)
+    }
+
     /// The entries that a successor reads from the data, which already name a pending process.
     pub(super) fn record(&self) -> Entries {
         let stored = |at: usize| self.pending[at].map_or(self.entries[at].process, |pending| pending.next);
@@ -24,17 +29,13 @@ impl Process {
         let Some(Pending { next, .. }) = self.pending[member].take_if(|pending| pending.left == 0) else {
             return;
         };
-        if self.entries[member].process != next {
+        if self.entries[member].process == NOBODY {
             self.set_peer(member, next);
         }
     }
 
     fn set_peer(&mut self, member: usize, process: u8) {
-        self.entries[member] = Entry { process, since: 0 };
-        if !self.has_old_library {
-            self.seal();
-            self.reset_cursors();
-        }
+        self.set_entry(member, Entry { process, since: 0 });
     }
 }
 
@@ -42,6 +43,9 @@ impl Succession {
     pub(super) fn peer_steps(&self, state: &SuccessionState, steps: &mut Vec<SuccessionStep>) {
         for (witness, this) in state.answering() {
             steps.extend(this.has_old_library.then_some(SuccessionStep::Upgrade { process: witness }));
+            if state.holds < self.holds && this.heard != self.others(this.member()) {
+                steps.push(SuccessionStep::Hold { process: witness });
+            }
             if state.introductions < self.introductions {
                 let others = state.answering().filter(|(_, other)| other.member != this.member);
                 steps.extend(others.map(|(process, _)| SuccessionStep::Introduce { witness, process }));
@@ -53,9 +57,14 @@ impl Succession {
         if self.old_clients.contains(&client) { this.peers() } else { this.entries }
     }
 
-    /// An unmarked vote may count with that of a departed process, so no shortened wait may rely on its absence.
-    pub(super) fn serves_unmarked(&self, this: &Process) -> bool {
-        this.served == 0 && (this.spared == 0 || self.breaks(ModelMutation::UnmarkedAfterCatchingUp))
+    /// A quarantine that may end before the process's own votes.
+    pub(super) fn hold(&self, state: &mut SuccessionState, process: usize) {
+        let this = &mut state.processes[process];
+        this.memory_wait = this.memory_wait.max(1);
+        if self.breaks(ModelMutation::QuarantineHidesVotes) {
+            this.voted = 0;
+        }
+        state.holds += 1;
     }
 
     /// Clients of 0.2.0 stop checking the votes that a process has cast before its successor started.
@@ -82,25 +91,30 @@ impl Succession {
             return None;
         }
         let pending = this.pending[member];
-        let counted = pending.map_or(this.entries[member].process, |pending| pending.previous);
+        let counted = this.peer(member);
         match pending {
             Some(Pending { next, .. }) if next == process => return None,
             None if counted == process => return None,
             None if counted == NOBODY => this.set_peer(member, process),
-            Some(_) if counted == process => {
+            Some(Pending { outlasted, .. }) if counted == process => {
                 this.pending[member] = None;
                 this.set_peer(member, process);
+                if !self.breaks(ModelMutation::ObjectionLeavesWait) {
+                    this.outlasted[member] = outlasted;
+                }
             }
             _ => {
-                let wait =
-                    if self.breaks(ModelMutation::SucceedsAtOnce) { 0 } else { this.voted.max(this.applied) };
-                let left = pending.map_or(wait, |pending| pending.left);
-                this.pending[member] = Some(Pending { next: process, left, previous: counted });
-                this.applied = self.ttl;
-                if !this.has_old_library && !self.breaks(ModelMutation::ApplicationUntimed) {
-                    this.outlasted = this.outlasted.max(this.voted);
-                }
+                let wait = this.voted.max(this.applied[member]);
+                let wait = if self.breaks(ModelMutation::SucceedsAtOnce) { 0 } else { wait };
+                let inherited = pending.filter(|_| this.entries[member].process == NOBODY);
+                let before = this.outlasted[member];
+                let fresh = Pending { next: process, left: wait, previous: counted, outlasted: before };
+                this.pending[member] = Some(Pending { next: process, ..inherited.unwrap_or(fresh) });
+                this.applied[member] = self.ttl;
                 this.set_peer(member, NOBODY);
+                if self.breaks(ModelMutation::ApplicationUntimed) {
+                    this.outlasted[member] = before;
+                }
                 this.take_over_if_due(member);
             }
         }
@@ -109,18 +123,22 @@ impl Succession {
         Some(())
     }
 
-    /// A roster has replaced the member's process. Clients of 0.2.0 see its successor as pending, with nobody to object for.
-    pub(super) fn show_successor(&self, this: &mut Process, member: usize, old: u8) {
-        if self.old_clients.is_empty() {
+    /// A roster has changed the member's entry. Clients of 0.2.0 see its process as pending, with nobody to object for.
+    pub(super) fn show_successor(&self, this: &mut Process, member: usize, counted: u8) {
+        let (next, pending) = (this.entries[member].process, this.pending[member].take());
+        if self.old_clients.is_empty() || counted == next || counted == NOBODY && pending.is_none() {
             return;
         }
         // They know no epochs, so only the timer keeps them from counting a returning process's earlier vote.
-        let applied = if self.breaks(ModelMutation::RosterReturnsAtOnce) { 0 } else { this.applied };
-        let earlier = this.pending[member].map_or(0, |pending| pending.left);
-        let left = earlier.max(if old == NOBODY { 0 } else { this.voted.max(applied) });
-        this.applied = self.ttl;
-        let next = this.entries[member].process;
-        this.pending[member] = (left > 0).then_some(Pending { next, left, previous: NOBODY });
+        let timer = match pending.filter(|pending| pending.next == next) {
+            Some(_) if self.breaks(ModelMutation::RosterDropsTimer) => 0,
+            Some(pending) => pending.left,
+            None if self.breaks(ModelMutation::RosterReturnsAtOnce) => 0,
+            None => this.applied[member],
+        };
+        let left = timer.max(this.outlasted[member]);
+        this.applied[member] = self.ttl;
+        this.pending[member] = (left > 0).then_some(Pending { next, left, previous: NOBODY, outlasted: 0 });
     }
 
     /// Library 17 replaces library 16, whose locks and jobs' records are only keys.
@@ -130,8 +148,7 @@ impl Succession {
         (this.has_old_library, this.has_gap) = (false, has_gap);
         this.unmarked = if self.breaks(ModelMutation::PagesAfterUpgrade) { 0 } else { self.ttl };
         if !self.breaks(ModelMutation::UpgradeDropsTimer) {
-            this.outlasted =
-                this.pending.iter().flatten().map(|pending| pending.left).max().unwrap_or_default();
+            this.outlasted = this.pending.map(|pending| pending.map_or(0, |pending| pending.left));
         }
         if self.breaks(ModelMutation::UpgradeForgetsVotes) {
             this.voted = 0;

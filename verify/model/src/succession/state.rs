@@ -44,6 +44,8 @@ pub(super) struct Pending {
     pub left: u8,
     /// The process that an objection brings back.
     pub previous: u8,
+    /// The member's `outlasted` before the application, which an objection restores.
+    pub outlasted: u8,
 }
 
 /// A lock, a grace lock, or a copy of either.
@@ -67,14 +69,16 @@ pub(super) struct Process {
     pub epoch: u8,
     pub entries: Entries,
     pub is_confirmed: bool,
-    /// The members that must still show its entry before it is confirmed, as bits.
-    pub awaited: u8,
+    /// The other members whose `outlasted` it has waited for, or whose pages it has copied, as bits.
+    pub heard: u8,
+    /// Whether its member had an earlier process, and no client has confirmed this one yet.
+    pub is_successor: bool,
     /// The processes that it has barred, as bits.
     pub gone: u8,
     /// Until its own votes have ended.
     pub voted: u8,
-    /// Until its votes beside the processes that it gave up have ended.
-    pub outlasted: u8,
+    /// For each member, until this process's votes beside that member's earlier processes have ended.
+    pub outlasted: [u8; MEMBERS_MAX],
 
     /// The wait that catching up may end, and the one that it must not.
     pub memory_wait: u8,
@@ -100,12 +104,15 @@ pub(super) struct Process {
     /// Whether it has the record of X's start, and whether it says that it may have lost a record of that age.
     pub has_start: bool,
     pub has_doubt: bool,
+    /// Whether it is a rival that was confirmed without a wait, and so without a doubt. Only the property reads this.
+    pub is_excused: bool,
     /// Whether such a record may be only in its keys, because library 16 wrote it.
     pub has_gap: bool,
 
     pub pending: [Option<Pending>; MEMBERS_MAX],
-    /// A TTL from the last application, from the last unmarked vote or the upgrade, and from the last page served.
-    pub applied: u8,
+    /// For each member, a TTL from the last application.
+    pub applied: [u8; MEMBERS_MAX],
+    /// A TTL from the last unmarked vote or the upgrade, and from the last page that it served or wrote.
     pub unmarked: u8,
     pub served: u8,
 }
@@ -127,11 +134,19 @@ impl Process {
         [self.lock, self.grace].iter().flatten().any(|lock| lock.owner == owner)
     }
 
-    /// Follows each change of the entries. Every lease that was granted with a process that it has given up now has a
-    /// sealed lock, whose token no longer changes.
-    pub(super) fn seal(&mut self) {
+    /// Changes an entry, and seals. Every lease that was granted with a process that it has given up now has a sealed lock,
+    /// whose token no longer changes.
+    pub(super) fn set_entry(&mut self, member: usize, entry: Entry) {
+        let earlier = std::mem::replace(&mut self.entries[member], entry).process;
+        if self.has_old_library {
+            return;
+        }
+        if ![NOBODY, entry.process].contains(&earlier) {
+            self.outlasted[member] = self.outlasted[member].max(self.voted);
+        }
         self.sealed = self.counter;
         self.lock.iter_mut().for_each(|lock| lock.is_sealed = true);
+        self.reset_cursors();
     }
 
     pub(super) fn reset_cursors(&mut self) {
@@ -141,21 +156,22 @@ impl Process {
     fn tick(&mut self) {
         let timers = [
             &mut self.voted,
-            &mut self.outlasted,
             &mut self.memory_wait,
             &mut self.firm_wait,
             &mut self.inherited_wait,
             &mut self.spared,
-            &mut self.applied,
             &mut self.unmarked,
             &mut self.served,
         ];
-        timers.into_iter().for_each(count_down);
+        timers.into_iter().chain(&mut self.outlasted).chain(&mut self.applied).for_each(count_down);
         age(&mut self.lock);
         age(&mut self.grace);
         (self.counter, self.sealed) = (0, 0);
         for member in 0..MEMBERS_MAX {
-            self.pending[member].iter_mut().for_each(|pending| count_down(&mut pending.left));
+            if let Some(pending) = &mut self.pending[member] {
+                count_down(&mut pending.left);
+                count_down(&mut pending.outlasted);
+            }
             self.take_over_if_due(member);
         }
     }
@@ -165,7 +181,7 @@ impl Process {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Proposal {
     pub epoch: u8,
-    /// A silent member's entry is [`NOBODY`].
+    /// For an entry that is [`NOBODY`], each process keeps the one that it has.
     pub entries: Entries,
     /// The processes that may still accept it, as bits.
     pub awaited: u8,
@@ -192,7 +208,7 @@ pub(super) struct Vote {
     /// The voter's entries, as this client's version reads them.
     pub entries: Entries,
     pub token: u8,
-    /// Whether the voter has X's start, or a doubt.
+    /// Whether the voter has X's start or a doubt, or is excused.
     pub warns: bool,
     /// Whether a client of 0.2.0 has stopped checking the voter, because it is gone.
     pub has_departed: bool,
@@ -258,11 +274,14 @@ pub struct SuccessionState {
     pub(super) silent: Option<u8>,
     /// Whether a client of 0.2.0 has introduced a new process, which bars nobody.
     pub(super) has_applicant: bool,
+    /// Whether a proposal has left a member out. Only a property reads this.
+    pub(super) has_left_out: bool,
     /// How much of each bound is used.
     pub(super) replaced: u8,
     pub(super) rosters: u8,
     pub(super) silences: u8,
     pub(super) jumps: u8,
+    pub(super) holds: u8,
     pub(super) introductions: u8,
 }
 
@@ -279,6 +298,11 @@ impl SuccessionState {
                 epoch,
                 entries: first_entries(model.members, epoch),
                 is_confirmed: true,
+                heard: if model.is_for_failovers || model.start == Start::CaughtUp {
+                    model.others(member)
+                } else {
+                    0
+                },
                 ..Process::default()
             };
             let is_last = member + 1 == model.members;
@@ -286,6 +310,7 @@ impl SuccessionState {
                 Start::Held if member < model.majority() => {
                     (this.lock, this.voted) = (lock(Owner::X), model.ttl);
                 }
+                Start::OneBehind if is_last => this.is_behind = true,
                 Start::Moved => this.firm_wait = model.ttl,
                 Start::OneDead if is_last => *this = Process::default(),
                 _ => {}
@@ -293,6 +318,9 @@ impl SuccessionState {
             if let Some(&owner) = model.contenders.get(model.members - 1 - member) {
                 (this.lock, this.voted) = (lock(owner), model.ttl);
             }
+        }
+        if !model.tracks_votes() {
+            state.processes.iter_mut().for_each(|this| this.voted = 0);
         }
         if matches!(model.start, Start::Held | Start::Moved) {
             (state.phase, state.lease) = (Phase::Granted, model.ttl);
@@ -304,6 +332,11 @@ impl SuccessionState {
         self.processes.iter().enumerate().filter(|(_, this)| this.runs)
     }
 
+    /// The running processes with these bits.
+    pub(super) fn among(&self, bits: u8) -> impl Iterator<Item = (usize, &Process)> + Clone {
+        self.running().filter(move |(process, _)| bits & bit(*process) != 0)
+    }
+
     /// The processes that answer every client but X, which may reach a silent member too.
     pub(super) fn answering(&self) -> impl Iterator<Item = (usize, &Process)> + Clone {
         self.running().filter(|(_, this)| self.silent != Some(this.member))
@@ -313,10 +346,11 @@ impl SuccessionState {
     pub(super) fn forget_the_irrelevant(&mut self) {
         let running: u8 = self.running().map(|(process, _)| bit(process)).sum();
         self.processes.iter_mut().for_each(|this| this.gone &= running);
-        self.proposal = self
-            .proposal
-            .map(|sent| Proposal { awaited: sent.awaited & running, ..sent })
-            .filter(|sent| sent.awaited != 0);
+        if let Some(sent) = self.proposal {
+            let late = self.among(sent.awaited).filter(|(_, this)| this.epoch < sent.epoch);
+            let awaited = late.map(|(process, _)| bit(process)).sum();
+            self.proposal = (awaited != 0).then_some(Proposal { awaited, ..sent });
+        }
     }
 
     pub(super) fn tick(&mut self) {

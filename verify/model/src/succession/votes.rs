@@ -55,17 +55,25 @@ impl Succession {
             // A renewal in the tick of the previous round would gain nothing.
             (Owner::X, Phase::Granted) => (1..self.ttl).contains(&state.lease),
             (Owner::X, _) => true,
-            _ => state.silent.is_none() || self.breaks(ModelMutation::RivalBesideSilence),
+            (_, phase) if self.is_cut_off && phase != Phase::Granted => false,
+            _ => {
+                let misses_one = self.has_rivals()
+                    && !self.old_clients.contains(&client)
+                    && state.running().any(|(_, this)| this.has_old_library);
+                (state.silent.is_none() || self.breaks(ModelMutation::RivalBesideSilence))
+                    && (!misses_one || self.breaks(ModelMutation::RivalBesideOldLibrary))
+            }
         }
     }
 
     fn serves(&self, this: &Process, client: Owner) -> bool {
+        // An unmarked vote may count with that of a departed process, so no page may rely on its absence.
         let suits = if self.old_clients.contains(&client) {
-            self.serves_unmarked(this)
+            this.served == 0
         } else {
-            !this.has_old_library
+            !this.has_old_library && this.is_confirmed
         };
-        suits && this.is_confirmed && this.quarantine() == 0
+        suits && this.quarantine() == 0
     }
 
     /// The client acquires or renews at a process. If it `begins` a round, the replies of its previous one are lost.
@@ -143,7 +151,7 @@ impl Succession {
             state.rounds[client as usize] = Round { left: self.ttl, disputed, ..Round::default() };
         }
         let this = &mut state.processes[process];
-        this.voted = if self.is_for_failovers { 0 } else { self.ttl };
+        this.voted = if self.tracks_votes() { self.ttl } else { 0 };
         if self.old_clients.contains(&client) && !self.breaks(ModelMutation::PagesAfterUnmarked) {
             this.unmarked = self.ttl;
         }
@@ -155,13 +163,16 @@ impl Succession {
             member: this.member,
             entries,
             token: this.lock?.token,
-            warns: is_second && (this.has_start || this.has_doubt),
+            warns: is_second && (this.has_start || this.has_doubt || this.is_excused),
             has_departed: false,
             is_new: is_second && process >= self.members,
             is_early: is_second && process >= self.members && this.spared > 0,
         };
+        let pairs = state.rounds[client as usize].votes.iter().flatten().all(|earlier| {
+            self.pair(earlier, &vote)
+                || self.updated(state, client, earlier).is_some_and(|earlier| self.pair(&earlier, &vote))
+        });
         let round = &mut state.rounds[client as usize];
-        let pairs = round.votes.iter().flatten().all(|earlier| self.pair(earlier, &vote));
         if round.left == 0 || round.disputed & bit(process) != 0 || !pairs {
             return None;
         }
@@ -174,6 +185,14 @@ impl Succession {
         Some(())
     }
 
+    /// A new client judges an earlier vote by the voter's latest entries, if the voter has kept its own.
+    fn updated(&self, state: &SuccessionState, client: Owner, vote: &Vote) -> Option<Vote> {
+        let own = vote.entries[usize::from(vote.member)];
+        let voter = state.processes.get(usize::from(own.process))?;
+        let is_same = voter.runs && voter.is_confirmed && voter.own() == own;
+        (is_same && !self.old_clients.contains(&client)).then_some(Vote { entries: voter.entries, ..*vote })
+    }
+
     fn pair(&self, one: &Vote, other: &Vote) -> bool {
         let has = |this: &Vote, voter: &Vote| {
             let member = usize::from(voter.member);
@@ -184,21 +203,22 @@ impl Succession {
         one.member != other.member && (agree || self.breaks(ModelMutation::AnyVotesPair))
     }
 
-    /// The processes that a client does not count, because a member does not show them. That member may still be voting
+    /// The processes that a client does not count, because a member disputes or has barred them. That member may have voted
     /// beside a rival. X may be cut off with an old process, and then counts that one in any case.
     fn disputed(&self, state: &SuccessionState, client: Owner) -> u8 {
-        if !self.has_rivals() || self.breaks(ModelMutation::DisputeIgnored) {
+        if !self.has_rivals() || self.is_cut_off && client == Owner::X {
             return 0;
         }
         let heard =
             state.running().filter(|(_, other)| client == Owner::X || state.silent != Some(other.member));
         let is_disputed = |this: &Process| {
             let shows = |other: &Process| {
-                let is_untouched = other.epoch == 0 && other.is_behind && !self.old_clients.contains(&client);
-                let seen = |of: &Process| {
-                    if other.has_old_library { of.peers() } else { self.entries_seen(of, client) }
-                };
-                is_untouched || seen(other)[this.member()] == seen(this)[this.member()]
+                if self.old_clients.contains(&client) {
+                    return other.peers()[this.member()] == this.peers()[this.member()];
+                }
+                let is_barred =
+                    other.gone & bit(this.own().process) != 0 && !self.breaks(ModelMutation::BarredProposed);
+                other.has_old_library || !is_barred && !self.is_disputed_by(this, other)
             };
             let (answering, showing) = heard.clone().fold((0, 0), |(answering, showing), (_, other)| {
                 (answering | bit(other.member), showing | if shows(other) { bit(other.member) } else { 0 })
