@@ -23,7 +23,7 @@ const FIRST_REQUEST: &str = ". This call was the first request since, so the wai
 /// The most names of one lease.
 pub(crate) const NAMES_MAX: usize = 1_000;
 /// The most holders of one name. `leasehold status` reads all of their slots.
-pub(crate) const HOLDERS_MAX: u16 = 1_000;
+pub const HOLDERS_MAX: u16 = 1_000;
 
 /// An invalid setting. Nothing has been sent.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]

@@ -21,13 +21,14 @@ pub use leasehold_proto::{advice, remedy};
 use self::admin::{AdminError, Failure};
 pub use crate::config::settings;
 use crate::error::held_by;
-pub use crate::error::{durations, run_failure};
+pub use crate::error::{HOLDERS_MAX, durations, run_failure};
 pub use crate::recipes::candidate::{Candidacy, Candidate, Step, StepEnd};
 pub use crate::runtime::metrics::exposition as prometheus;
 pub use crate::system::fork::{PerProcess, Process};
 use crate::system::threads;
 use crate::{
-    AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, HeldBy, LeaseHandle, LeaseRequest,
+    AcquireError, Client, ClientBuilder, ConfigError, EndpointStatus, HeldBy, Lease, LeaseHandle,
+    LeaseRequest,
 };
 
 /// The work of the command `leasehold`, and the public part of [`crate::admin`].
@@ -163,6 +164,11 @@ pub async fn record_exit(lease: &LeaseHandle, status: u8) {
 /// Like [`LeaseHandle::mark_failed`], with an exit status. 0 takes that back.
 pub fn set_failure(lease: &LeaseHandle, status: u8) {
     lease.set_failure(status);
+}
+
+/// Ends a lease whose work was cut off, as [`LeaseRequest::run`] does. Its names stay blocked for the rest of the TTL.
+pub fn abandon(lease: Lease) {
+    lease.abandon();
 }
 
 /// The message of an error. If another client holds the lease, this asks who that is, which takes a round trip.

@@ -409,14 +409,15 @@ impl LeaseHandle {
         }
     }
 
-    /// Whether the client's [`shutdown`](crate::Client::shutdown) has begun. The lease stays valid while the client drains, so
-    /// finish the current step, begin no other, and return. No further lease is granted.
+    /// Whether the client's [`shutdown`](crate::Client::shutdown) has begun, or the [`stop`](crate::Leader::stop) of the leader
+    /// that holds this lease. The lease stays valid meanwhile, so finish the current step, begin no other, and return.
+    /// After `shutdown`, no further lease is granted.
     #[must_use]
     pub fn is_shutting_down(&self) -> bool {
-        self.set().common.is_closed()
+        self.set().common.is_closed() || self.shared.is_stopping()
     }
 
-    /// Resolves when the client's shutdown [has begun](Self::is_shutting_down), or when the lease is over. Wait for it
+    /// Resolves when a shutdown or a leader's stop [has begun](Self::is_shutting_down), or when the lease is over. Wait for it
     /// between two steps, and never around one: that would drop the step halfway.
     pub fn shutting_down(&self) -> impl Future<Output = ()> + Send + use<> {
         let handle = self.clone();

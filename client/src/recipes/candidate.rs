@@ -200,10 +200,14 @@ impl Candidacy {
         !self.process.is_left() && self.term.borrow().as_ref().is_some_and(LeaseHandle::is_valid)
     }
 
-    /// Lets no further step begin.
+    /// Lets no further step begin, and tells the current one through its lease.
     pub fn stop(&self) {
         if !self.process.is_left() {
+            // In this order: a term that this does not find yet begins no step.
             self.stop.cancel();
+            if let Some(lease) = &*self.term.borrow() {
+                lease.shared().announce_stop();
+            }
         }
     }
 

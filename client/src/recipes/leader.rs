@@ -97,6 +97,9 @@ impl Leader {
     /// Leaves the election for good, and waits until the current step has ended and the lease is released. The next leader
     /// then begins at once. Call it before [`Client::shutdown`](crate::Client::shutdown), so that the step can still take other leases.
     ///
+    /// The step's lease stays valid, and reports the stop by [`is_shutting_down`](LeaseHandle::is_shutting_down). A step that
+    /// lasts for the whole term, such as a consumer, must return once [`shutting_down`](LeaseHandle::shutting_down) resolves.
+    ///
     /// Only `step_timeout` and the loss of the lease limit the wait. Once this future is polled, dropping it does not undo
     /// the stop. In the step itself, it returns at once.
     pub async fn stop(&self) {

@@ -1,6 +1,6 @@
 //! The state of an acquisition and its lease. The driver writes it, and any handle may read it.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll, Waker};
 
@@ -31,8 +31,10 @@ pub(crate) struct SharedLease {
     fence: AtomicU64,
     ttl_ms: AtomicU32,
     renewals: AtomicU32,
+    /// Whether this is the lease of a leader that was told to stop.
+    is_stopping: AtomicBool,
     view: Mutex<View>,
-    /// Notified of renewals, the warning, the client's shutdown, the end, and the release.
+    /// Notified of renewals, the warning, a stop, the client's shutdown, the end, and the release.
     changed: Notify,
     /// Created when somebody asks for it.
     cancelled: OnceLock<CancellationToken>,
@@ -139,6 +141,7 @@ impl SharedLease {
             fence: AtomicU64::default(),
             ttl_ms: AtomicU32::default(),
             renewals: AtomicU32::default(),
+            is_stopping: AtomicBool::default(),
             view: Mutex::new(view),
             changed: Notify::new(),
             cancelled: OnceLock::new(),
@@ -273,6 +276,16 @@ impl SharedLease {
     /// Makes all who wait look again, after a change of the client.
     pub(crate) fn notify(&self) {
         self.changed.notify_waiters();
+    }
+
+    /// Tells the holder that its leader stops. The lease stays valid.
+    pub(crate) fn announce_stop(&self) {
+        self.is_stopping.store(true, Ordering::SeqCst);
+        self.changed.notify_waiters();
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::SeqCst)
     }
 
     /// Records an operator's reason for revoking the lease.

@@ -181,6 +181,29 @@ async fn a_stop_lets_the_step_take_another_lease_and_the_next_leader_begins_at_o
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_step_that_lasts_for_the_term_learns_of_its_own_leaders_stop_and_keeps_its_lease() {
+    let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
+    let (locks, (reports, mut reported)) = (client(&endpoints).await, unbounded_channel());
+    let step = move |lease: LeaseHandle| {
+        let reports = reports.clone();
+        async move {
+            lease.shutting_down().await;
+            sleep(2 * TTL).await;
+            reports.send((lease.is_shutting_down(), lease.is_valid())).map_err(|_| "nobody listens")
+        }
+    };
+    let old = locks.elect("relay").lead(step, PAUSE, None).unwrap();
+    common::eventually("it leads", || old.is_leading()).await;
+    let mut next = Instance::start(&locks, "relay", None, pending);
+    let (_, other) = Instance::start(&locks, "other", None, pending).step().await;
+
+    timeout(2 * TTL + AT_ONCE, old.stop()).await.unwrap();
+    assert_eq!(reported.try_recv(), Ok((true, true)));
+    let (_, successor) = timeout(AT_ONCE, next.step()).await.unwrap();
+    assert!(!successor.is_shutting_down() && !other.is_shutting_down());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stop_ends_a_pause_and_a_wait_at_once_also_without_servers() {
     let endpoints = MemoryEndpoints::with_seed(3, 1).unwrap();
     let election = client(&endpoints).await.elect("relay");
