@@ -3,11 +3,13 @@
 import asyncio
 import os
 import sys
+import threading
 import time
+from collections.abc import AsyncGenerator
 from contextlib import AsyncExitStack, suppress
 
 import pytest
-from conftest import PATIENCE_S, assert_free, assert_turns
+from conftest import PATIENCE_S, assert_free, assert_held, assert_turns
 
 from leasehold import Client, Lost
 
@@ -36,10 +38,10 @@ def test_many_leases_need_few_files(locks: Client) -> None:
     assert asyncio.run(hold_all()) < len(os.listdir("/dev/fd")) + 20
 
 
-def test_a_cancellation_at_any_moment_leaves_no_lock(locks: Client) -> None:
+def test_a_cancellation_at_any_moment_outside_the_block_leaves_no_lock(locks: Client) -> None:
     async def hold() -> None:
         async with locks.lease("job", ttl=30):
-            await asyncio.sleep(0.001)
+            pass
 
     async def cancel_some() -> None:
         for step in range(100):
@@ -90,14 +92,57 @@ def test_a_loss_while_the_loop_is_blocked_is_reported_once(locks: Client) -> Non
     asyncio.run(block())
 
 
-def test_a_timeout_stays_a_timeout(locks: Client) -> None:
-    async def hold() -> None:
-        async with locks.lease("job", ttl=30):
-            await asyncio.sleep(PATIENCE_S)
+def test_a_timeout_stays_a_timeout_and_the_names_stay_blocked_for_the_rest_of_the_ttl(locks: Client) -> None:
+    begun, ended, deadlines = asyncio.Event(), threading.Event(), []
 
-    with pytest.raises(asyncio.TimeoutError):
-        asyncio.run(asyncio.wait_for(hold(), 0.5))
+    async def hold() -> None:
+        async with locks.lease("a", "b", ttl=4) as lease:
+            deadlines.append((lease, lease.valid_until))
+            begun.set()
+            await asyncio.to_thread(ended.wait, PATIENCE_S)
+
+    async def main() -> None:
+        task = asyncio.create_task(hold())
+        await begun.wait()
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(task, 0.01)
+        ((lease, valid_until),) = deadlines
+        assert not lease.is_valid()
+        async with locks.lease("b"):
+            assert time.monotonic() > valid_until
+        ended.set()
+
+    asyncio.run(main())
+
+
+def test_an_exception_releases_the_lease_and_passes_through(locks: Client) -> None:
+    async def fail() -> None:
+        async with locks.lease("job", ttl=30):
+            raise KeyError
+
+    with pytest.raises(KeyError):
+        asyncio.run(fail())
     assert_free(locks, "job")
+
+
+def test_a_closed_coroutine_was_cut_off_and_a_closed_generator_was_not(locks: Client) -> None:
+    async def coroutine() -> None:
+        with locks.lease("coroutine", ttl=30):
+            await asyncio.sleep(0)
+
+    async def generator() -> AsyncGenerator[None, None]:
+        async with locks.lease("generator", ttl=30):
+            yield
+
+    async def main() -> None:
+        (work := coroutine()).send(None)
+        work.close()
+        await anext(stream := generator())
+        await stream.aclose()
+
+    asyncio.run(main())
+    assert_held(locks, "coroutine")
+    assert_free(locks, "generator")
 
 
 def test_a_block_that_waits_for_itself_is_logged_while_it_waits(

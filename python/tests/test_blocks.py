@@ -110,6 +110,17 @@ def test_a_wrong_request_is_a_config_error(locks: Client, name: str, options: di
         pass
 
 
+@pytest.mark.parametrize("holders", [0, 1_001, 65_536])
+def test_a_wrong_number_of_holders_is_told_the_limit(holders: int) -> None:
+    with pytest.raises(ConfigError, match="must be 1 to 1000$"):
+        Client().lease("import", holders=holders)
+
+
+def test_a_request_is_no_condition() -> None:
+    with pytest.raises(TypeError, match=r"with locks\.lease.*Held"):
+        bool(Client().lease("job", wait=0))
+
+
 def test_a_refusal_names_the_holder_once(locks: Client) -> None:
     other = Client(request_timeout=4, connect_timeout=30)
     with locks.lease("job"), pytest.raises(Held) as refusal, other.lease("job", wait=1):

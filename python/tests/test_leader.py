@@ -58,6 +58,60 @@ def test_a_stop_lets_a_long_step_take_another_lease_and_hands_over(locks: Client
     assert_free(locks, "relay")
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_step_that_lasts_for_the_term_learns_of_a_stop_and_keeps_its_lease(
+    locks: Client, lead: Lead, is_async: bool
+) -> None:
+    seen: list[tuple[bool, ...]] = []
+
+    def step(lease: Lease) -> None:
+        seen.append((lease.wait_shutting_down(0), lease.is_shutting_down()))
+        seen.append((lease.wait_shutting_down(), lease.is_shutting_down(), not lease.wait_lost(0.1)))
+
+    async def async_step(lease: Lease) -> None:
+        seen.append((await lease.await_shutting_down(0), lease.is_shutting_down()))
+        seen.append((await lease.await_shutting_down(), lease.is_shutting_down(), not lease.wait_lost(0.1)))
+
+    async def main() -> None:
+        leader = lead(async_step if is_async else step)
+        await soon(lambda: seen)
+        async with locks.lease("other") as other:
+            assert await leader.astop(PATIENCE_S) and not other.is_shutting_down()
+
+    asyncio.run(main())
+    assert seen == [(False, False), (True, True, True)]
+    assert_free(locks, "relay")
+
+
+def test_the_wait_for_a_stop_also_ends_at_a_loss() -> None:
+    begun, seen = threading.Event(), queue.Queue[tuple[bool, ...]]()
+
+    def step(lease: Lease) -> None:
+        begun.set()
+        seen.put((lease.wait_shutting_down(), lease.is_shutting_down(), lease.is_valid()))
+
+    with in_memory() as servers:
+        leader = Client().lead("relay", step, pause=0)
+        assert begun.wait(PATIENCE_S)
+        servers.lose("relay")
+        assert seen.get(timeout=PATIENCE_S) == (True, False, False) and leader.stop(PATIENCE_S)
+
+
+def test_the_exit_waits_once_for_all_leaders_and_tells_their_steps(locks: Client, launch: Launch) -> None:
+    program = launch("""
+        import threading
+        begun = threading.Barrier(22)
+        for number in range(20):
+            locks.lead(f"stuck:{number}", lambda _: (begun.wait(), time.sleep(3600)), pause=0)
+        locks.lead("relay", lambda lease: (begun.wait(), lease.wait_shutting_down()), pause=0)
+        begun.wait()
+        print("exiting")
+    """)
+    assert said(program) == "exiting" and program.wait(10) == 0
+    assert_free(locks, "relay")
+    assert_held(locks, "stuck:0")
+
+
 @pytest.mark.parametrize("failure", [KeyError("no database"), SystemExit("no database")])
 def test_an_exception_is_logged_and_ends_the_term(
     lead: Lead, caplog: pytest.LogCaptureFixture, failure: BaseException
@@ -249,6 +303,30 @@ def test_a_stop_in_asyncio_waits_for_the_step_unless_it_would_block_it(locks: Cl
         assert await leader.astop() and done == [False]
 
     asyncio.run(main())
+    assert_free(locks, "relay")
+
+
+TASK_FACTORIES: list[Any] = [None]
+if sys.version_info >= (3, 12):
+    TASK_FACTORIES.append(asyncio.eager_task_factory)
+
+
+@pytest.mark.parametrize("factory", TASK_FACTORIES)
+def test_a_task_may_stop_its_leader_as_its_first_act(
+    locks: Client, lead: Lead, caplog: pytest.LogCaptureFixture, factory: Callable[..., Any] | None
+) -> None:
+    async def main() -> None:
+        asyncio.get_running_loop().set_task_factory(factory)
+        stops: asyncio.Queue[bool] = asyncio.Queue()
+
+        async def step(_: Lease) -> None:
+            stops.put_nowait(await leader.astop())
+
+        leader = lead(step)
+        assert not await asyncio.wait_for(stops.get(), PATIENCE_S) and await leader.astop(PATIENCE_S)
+
+    asyncio.run(main())
+    assert "step has failed" not in caplog.text
     assert_free(locks, "relay")
 
 

@@ -1,18 +1,22 @@
 """What the README shows and says."""
 
 import asyncio
+import http.client
 import re
+import signal
 import sqlite3
 import subprocess
 import sys
 import threading
 from collections.abc import Iterator, MutableMapping
+from contextlib import closing, contextmanager
 from pathlib import Path
+from socket import create_server
 from typing import Any
 
 import pytest
 import redis
-from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, finish, said
+from conftest import PATIENCE_S, Launch, Server, Start, assert_free, assert_held, eventually, finish, said
 from fastapi import Depends, FastAPI
 
 from leasehold import Client, Held, Lost, in_memory
@@ -105,7 +109,7 @@ def test_a_hung_run_does_not_cancel_the_next_in_silence(page: dict[str, Any]) ->
 
 
 def test_the_leader_stops_at_sigterm_and_frees_its_name(locks: Client, launch: Launch) -> None:
-    (code,) = (block for block in BLOCKS if "locks.lead" in block)
+    (code,) = (block for block in BLOCKS if "def relay" in block)
     program = launch(code + "main()")
     assert said(program).startswith("relaying with token")
     program.terminate()
@@ -113,21 +117,82 @@ def test_the_leader_stops_at_sigterm_and_frees_its_name(locks: Client, launch: L
     assert_free(locks, "relay")
 
 
+@contextmanager
+def gunicorn(folder: Path, config: str, shop: str, *options: str) -> Iterator[tuple[subprocess.Popen[bytes], int]]:
+    """Serves the metrics of `locks`, from a module that ends with the code `shop`. Gives the process and its port."""
+    (folder / "gunicorn.conf.py").write_text(config)
+    (folder / "shop.py").write_text(f"""
+import os, leasehold
+locks = leasehold.Client(ttl=30)
+def app(environ, respond):
+    respond("200 OK", [])
+    return [locks.metrics().encode()]
+{shop}
+""")
+    with create_server(("127.0.0.1", 0)) as listener:
+        command = [sys.executable, "-m", "gunicorn", "-b", f"fd://{listener.fileno()}", *options, "shop:app"]
+        server = subprocess.Popen(command, cwd=folder, pass_fds=[listener.fileno()])
+        port = listener.getsockname()[1]
+    try:
+        yield server, port
+    finally:
+        server.terminate()
+        assert server.wait() == 0
+
+
+@pytest.mark.parametrize("workers", ["gthread", "gevent"])
+def test_gunicorn_closes_only_the_connection_of_a_scrape(servers: list[Server], tmp_path: Path, workers: str) -> None:
+    (code,) = (block for block in BLOCKS if "def pre_request" in block)
+    with (
+        gunicorn(tmp_path, code, "", "-k", workers, "--keep-alive", "95") as (_, port),
+        closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection,
+    ):
+        for path in "/", "/metrics":
+            connection.request("GET", path)
+            response = connection.getresponse()
+            assert b"leasehold_" in response.read() and response.will_close == (path == "/metrics")
+
+
+@pytest.mark.parametrize("workers", ["sync", "gevent"])
+def test_a_scheduler_moves_to_a_new_worker_when_gunicorn_reloads(locks: Client, tmp_path: Path, workers: str) -> None:
+    (code,) = (block for block in BLOCKS if "def post_worker_init" in block)
+    shop, config = code.split("# in gunicorn.conf.py")
+    journal = tmp_path / "journal"
+    journal.touch()
+    scheduler = """
+from apscheduler.schedulers.background import BackgroundScheduler
+def note():
+    with open("journal", "a") as journal:
+        print(os.getpid(), file=journal)
+def make_scheduler():
+    scheduler = BackgroundScheduler(timezone="UTC")
+    scheduler.add_job(note, "interval", seconds=0.05)
+    return scheduler
+"""
+    with gunicorn(tmp_path, config, shop + scheduler, "-k", workers) as (server, _):
+        eventually(journal.read_text)
+        server.send_signal(signal.SIGHUP)
+        eventually(lambda: len(set(journal.read_text().split())) == 2)
+    runs = journal.read_text().split()
+    assert runs == sorted(runs, key=runs.index)
+    assert_free(locks, "scheduler")
+
+
 def test_the_lock_of_redis_py_is_another_lock(locks: Client, servers: list[Server]) -> None:
     with redis.Redis.from_url(servers[0].url) as old, old.lock("job"):
         assert_free(locks, "job")
 
 
-def test_a_cancelled_thread_runs_on_without_the_lease_unless_it_took_it(locks: Client) -> None:
+def test_a_cancelled_thread_outlasts_the_ttl_unless_it_took_the_lease(locks: Client) -> None:
     begun, ended = threading.Event(), threading.Event()
 
     def work() -> None:
-        with locks.lease("inside"):
+        with locks.lease("inside", ttl=2):
             begun.set()
             ended.wait(PATIENCE_S)
 
     async def handle() -> None:
-        async with locks.lease("outside"):
+        async with locks.lease("outside", ttl=2):
             await asyncio.to_thread(work)
 
     async def cancel() -> None:
@@ -135,8 +200,8 @@ def test_a_cancelled_thread_runs_on_without_the_lease_unless_it_took_it(locks: C
         await asyncio.to_thread(begun.wait)
         task.cancel()
         await asyncio.wait([task])
-        assert_free(locks, "outside")
-        assert_held(locks, "inside")
+        async with locks.lease("outside"):
+            assert_held(locks, "inside")
         ended.set()
 
     asyncio.run(cancel())

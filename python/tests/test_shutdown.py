@@ -57,9 +57,9 @@ def test_a_lock_that_lapses_after_the_shutdown_is_lost(locks: Client) -> None:
         assert_free(Client(request_timeout=4), "job")
 
 
-def test_a_cancelled_block_cleans_up_under_its_lock(locks: Client) -> None:
+def test_a_cancelled_block_cleans_up_under_its_lock_and_leaves_it_to_expire(locks: Client) -> None:
     async def work() -> None:
-        async with locks.lease("job", ttl=30):
+        async with locks.lease("job", ttl=10):
             try:
                 await asyncio.gather(asyncio.to_thread(locks.shutdown, 0.1), asyncio.sleep(PATIENCE_S))
             finally:
@@ -68,7 +68,9 @@ def test_a_cancelled_block_cleans_up_under_its_lock(locks: Client) -> None:
     rival = Client(request_timeout=4)
     with pytest.raises(Lost, match="shut down"):
         asyncio.run(work())
-    assert_free(rival, "job")
+    assert_held(rival, "job")
+    with rival.lease("job", wait=PATIENCE_S):
+        pass
 
 
 def test_a_shutdown_on_the_event_loop_cancels_no_block_before_the_drain_ends(locks: Client) -> None:
@@ -107,6 +109,6 @@ def test_a_loop_learns_of_a_shutdown_and_finishes_its_step(locks: Client) -> Non
     with ThreadPoolExecutor() as pool, locks.lease("job") as lease:
         assert not lease.is_shutting_down()
         cut_off = pool.submit(locks.shutdown, PATIENCE_S)
-        eventually(lease.is_shutting_down)
+        assert lease.wait_shutting_down(PATIENCE_S) and lease.is_shutting_down()
         assert lease.is_valid()
     assert cut_off.result() == []

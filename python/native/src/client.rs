@@ -12,6 +12,7 @@ use pyo3::prelude::*;
 use crate::access::Access;
 use crate::blocks::{Blocks, Stop, Thread};
 use crate::errors::{self, wrong_setting};
+use crate::hold::Hold;
 use crate::leader::Leader;
 use crate::lease::Lease;
 use crate::log;
@@ -149,7 +150,8 @@ impl Client {
         drop(self.builder().map(|builder| builder.prepare_fork()));
     }
 
-    fn acquire(&self, terms: Terms, thread: Thread) -> PyResult<Pending> {
+    /// `hold` owns the lease from its grant on.
+    fn acquire(&self, terms: Terms, thread: Thread, hold: &Hold) -> PyResult<Pending> {
         let time = |ms: Option<u64>| ms.map(Duration::from_millis);
         let (connected, access) = (self.get()?, Arc::clone(&self.access));
         let request = connected.client.lease(terms.name).holders(terms.holders);
@@ -170,12 +172,14 @@ impl Client {
         if terms.heartbeat {
             request = request.renewal(Renewal::OnHeartbeat);
         }
+        let hold = hold.clone();
         Ok(Pending::new(async move {
             let lease = access.acquire(&connected.client, request).await?;
             // A job whose block never begins was cancelled. The end of the block sets the real status.
             lease.mark_failed();
-            let stop = connected.add_lease(thread, lease.handle())?;
-            Ok(Lease::new(lease, stop))
+            let (handle, stop) = (lease.handle(), connected.add_lease(thread, lease.handle())?);
+            hold.keep(lease)?;
+            Ok(Lease::new(handle, stop))
         }))
     }
 

@@ -124,7 +124,7 @@ impl Step {
 #[pymethods]
 impl Step {
     fn lease(&self) -> PyResult<Lease> {
-        self.with(|Running { step, term, .. }| Lease::of_term(step.lease().clone(), term.stop.clone()))
+        self.with(|Running { step, term, .. }| Lease::new(step.lease().clone(), term.stop.clone()))
     }
 
     /// Ends with the reason when a task of asyncio that runs this step must be cancelled.

@@ -12,6 +12,7 @@ use pyo3::prelude::*;
 use tokio::time::timeout;
 
 use crate::bell::Bell;
+use crate::log_turns::LogTurn;
 use crate::process::{Local, lock};
 
 /// Makes a future's result a Python object.
@@ -23,7 +24,7 @@ type Work = Pin<Box<dyn Future<Output = Outcome> + Send>>;
 pub(crate) struct Pending(Mutex<Local<State>>);
 
 enum State {
-    Running(Work),
+    Running(Work, LogTurn),
     Ended(Outcome),
 }
 
@@ -43,7 +44,7 @@ impl Pending {
             let result = work.await;
             Box::new(|py: Python<'_>| result?.into_py_any(py)) as Outcome
         };
-        Self(Mutex::new(Local::new(State::Running(Box::pin(work)))))
+        Self(Mutex::new(Local::new(State::Running(Box::pin(work), LogTurn::new()))))
     }
 
     /// Ends with `true` at the event, or with `false` after this time. A test may have frozen Python's clock.
@@ -51,14 +52,21 @@ impl Pending {
         Self::new(async move { Ok(timeout(Duration::from_millis(limit_ms), event).await.is_ok()) })
     }
 
-    /// Returns whether the call is over. If not, the waker tells when another poll is worthwhile.
+    /// Polls the call once, for work that must begin even if Python never gets to poll it.
+    pub(crate) fn started(self) -> PyResult<Self> {
+        self.advance(Waker::noop())?;
+        Ok(self)
+    }
+
+    /// Returns whether the call is over. If not, the waker tells when another poll is worthwhile, or the log is due.
     fn advance(&self, waker: &Waker) -> PyResult<bool> {
         let mut local = lock(&self.0);
         let Some(state) = local.get() else { return Ok(true) };
-        let State::Running(work) = state else { return Ok(true) };
+        let State::Running(work, log_turn) = state else { return Ok(true) };
         let timers = spare_runtime()?;
         let _runtime = timers.enter();
         let Poll::Ready(outcome) = work.as_mut().poll(&mut Context::from_waker(waker)) else {
+            log_turn.offer(waker);
             return Ok(false);
         };
         *state = State::Ended(outcome);
@@ -73,8 +81,8 @@ impl Pending {
         self.advance(&bell.waker(ticket))
     }
 
-    /// Sleeps without the GIL until the call may go on, or for `limit_ms`. Returns whether the call is over.
-    fn wait(&self, py: Python<'_>, limit_ms: u64) -> PyResult<bool> {
+    /// Sleeps without the GIL until the call may go on, or for `limit_ms` if there is one. Returns whether the call is over.
+    fn wait(&self, py: Python<'_>, limit_ms: Option<u64>) -> PyResult<bool> {
         let alarm = Arc::new(Alarm::default());
         let waker = Waker::from(Arc::clone(&alarm));
         if self.advance(&waker)? {
@@ -82,8 +90,11 @@ impl Pending {
         }
         // If the interpreter exits meanwhile, pyo3 keeps a daemon thread here.
         py.detach(|| {
-            let limit = Duration::from_millis(limit_ms);
-            drop(alarm.changed.wait_timeout_while(lock(&alarm.is_due), limit, |is_due| !*is_due));
+            let (is_due, is_early) = (lock(&alarm.is_due), |is_due: &mut bool| !*is_due);
+            match limit_ms.map(Duration::from_millis) {
+                Some(limit) => drop(alarm.changed.wait_timeout_while(is_due, limit, is_early)),
+                None => drop(alarm.changed.wait_while(is_due, is_early)),
+            }
         });
         self.advance(&waker)
     }

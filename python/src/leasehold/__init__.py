@@ -5,7 +5,7 @@ with locks.lease("account:7") as lease:
     write(lease.token)
 
 The package logs to the logger `leasehold`. Messages from its Rust thread appear there only during a later call to the
-package, such as an acquisition.
+package, such as an acquisition. If a log handler raises an exception, the package prints it to stderr, and goes on.
 
 Its threads block signals, so `signal.pthread_sigmask` protects your work as usual. Only while it runs a step, a
 leader's thread has the signal mask of the caller of `lead`.
@@ -18,7 +18,8 @@ Free-threaded Python needs its own build of the package. Even with that build, i
 from ._client import Client, Holder
 from ._errors import AccessDenied, AlreadyStarted, ConfigError, Error, Held, Lost, NoQuorum, RunFailed, StartUnknown
 from ._leader import Leader
-from ._lease import Lease, LeaseRequest
+from ._lease import Lease
+from ._request import LeaseRequest
 from ._testing import MemoryServers, fresh_namespace, in_memory
 
 __all__ = [

@@ -11,14 +11,14 @@ from weakref import WeakSet
 
 from ._errors import ConfigError, NoQuorum
 from ._leader import Leader
-from ._lease import Lease, LeaseRequest, Terms
+from ._lease import Lease
 from ._loops import wait_async
+from ._native import HOLDERS_MAX
 from ._native import Client as _NativeClient
+from ._request import LeaseRequest, Terms
 from ._testing import stand_in
 from ._time import Seconds, to_ms, to_optional_ms
 from ._waiting import wait
-
-_HOLDERS_MAX = 65_535
 
 _clients: "WeakSet[Client]" = WeakSet()
 
@@ -127,7 +127,8 @@ class Client:
         ttl: how long the lock remains after a crash. Default: the client's, or 10 s.
         wait: how long to wait for the lease. Zero only connects and asks. Default: the client's, or 10 s. In a
             serverless function, pass at least 2, because a connection may have died silently.
-        holders: how many may hold it at a time. All callers must name the same number. It excludes `more_names`.
+        holders: how many may hold it at a time, up to 1,000. All callers must name the same number. It excludes
+            `more_names`.
         min_interval: for a job that a schedule starts on many machines. It starts unless it has started within this
             time. An interval as long as the schedule's period would skip every other run: give a nightly job an hour.
             The run fails if the lease is lost, or any exception leaves the block, except a `SystemExit` with status 0.
@@ -141,8 +142,8 @@ class Client:
         `StartUnknown`. The block has not run then.
         """
         _check_names(name, *more_names)
-        if not 1 <= holders <= _HOLDERS_MAX:
-            raise ConfigError(f"holders is {holders}; it must be 1 to {_HOLDERS_MAX}")
+        if not 1 <= holders <= HOLDERS_MAX:
+            raise ConfigError(f"holders is {holders}; it must be 1 to {HOLDERS_MAX}")
         if on_unknown not in ("run", "skip"):
             raise ConfigError(f'on_unknown is {on_unknown!r:.200}; it must be "run" or "skip"')
         terms = Terms(
@@ -170,7 +171,8 @@ class Client:
         """Keeps a leader running, and returns at once. While this process is elected, it calls `step` again and again.
 
         step: gets the lease, for its token, and may take longer than the TTL. A function runs on a thread of its own.
-            An `async def` runs in a task of the running event loop.
+            An `async def` runs in a task of the running event loop. A step that lasts for the whole term must return
+            after `Lease.wait_shutting_down`.
         pause: the time between two steps. The first step of a term begins at once.
         step_timeout: the longest step. An `async def` is cancelled then, and the name stays blocked for the rest of the
             TTL. A thread cannot be cut off, so it keeps the lease until the step returns. Default: no limit.

@@ -10,11 +10,13 @@ from importlib import import_module
 from typing import Protocol
 from weakref import WeakKeyDictionary
 
-from ._log import FLUSH_EVERY_S, flush_log
+from ._log import flush_log
 from ._native import Bell, Pending
 
 # How often to answer a bell that has no file, because the process has none left.
 ANSWER_EVERY_S = 0.01
+# How soon a greenlet notices that it runs in a fork, or that the listener is stuck in a log handler.
+_CHECK_EVERY_S = 1.0
 
 
 class _Semaphore(Protocol):
@@ -44,7 +46,7 @@ class Hub:
         try:
             while not call.poll(self.bell, id(call)):
                 if self._has_listener:
-                    self._sleep(id(call), FLUSH_EVERY_S)
+                    self._sleep(id(call), _CHECK_EVERY_S)
                 else:
                     self._listen(id(call))
                 # A log handler may switch greenlets, which must not happen between a poll and its wait.
@@ -67,7 +69,7 @@ class Hub:
                 self._sleep(ticket, ANSWER_EVERY_S)
             else:
                 with suppress(_Elapsed):
-                    self._wait_readable(file, timeout=FLUSH_EVERY_S, timeout_exc=_Elapsed())
+                    self._wait_readable(file, timeout=_CHECK_EVERY_S, timeout_exc=_Elapsed())
             for rung in self.bell.answer():
                 if (woken := self._waiters.get(rung)) is not None:
                     woken.release()

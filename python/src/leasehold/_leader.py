@@ -8,6 +8,7 @@ import inspect
 import math
 import signal
 import threading
+import time
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from types import BuiltinFunctionType
@@ -16,12 +17,12 @@ from typing import Any
 from . import _native
 from ._hubs import current_hub
 from ._lease import Lease
-from ._log import flush_log, logger
+from ._log import flush_log, logger, surviving_handlers
 from ._loops import Watch, wait_async
 from ._time import Seconds, to_ms
 from ._waiting import wait
 
-# How long the exit of the process waits for a leader that nobody has stopped.
+# How long the exit of the process waits, in all, for the leaders that nobody has stopped.
 _EXIT_WAIT_S = 1.0
 
 # As for the threads of Rust: a thread must get its own faults, and a profiler's samples.
@@ -37,7 +38,7 @@ class Leader:
     """What `Client.lead` returns: this process's part in an election, whether it leads or waits.
 
     Deleting it stops nothing. In a fork it never leads, and leaves the parent's leader alone. Without `stop`, the exit
-    of the process waits up to 1 s for a leader on a thread.
+    of the process stops the leaders on threads, and waits up to 1 s for all of them.
     """
 
     def __init__(self, native: _native.Leader, name: str, step: Callable[[Lease], Any]) -> None:
@@ -46,7 +47,7 @@ class Leader:
         # Where the steps run. With gevent and eventlet, the first is a greenlet of the second.
         self._thread: int | None = None
         self._system_thread: int | None = None
-        self._step_task: asyncio.Task[None] | None = None
+        self._step_task: asyncio.Task[object] | None = None
         if _is_async(step):
             self._thread = threading.get_ident()
             task = _running_loop().create_task(self._run_async(step), name=f"leasehold leader {name}")
@@ -74,7 +75,8 @@ class Leader:
     def stop(self, timeout: Seconds = math.inf) -> bool:
         """Leaves the election for good, and waits until the current step has ended and the lease is released.
 
-        The next leader then begins at once. Call it before `Client.shutdown`, so that the step can still take leases.
+        The step learns of it by `Lease.is_shutting_down`, and its lease stays valid. The next leader begins as soon as
+        the step returns. Call it before `Client.shutdown`, so that the step can still take leases.
 
         Returns `False` if that takes longer than `timeout`; the stop goes on. It does not wait where that would block
         the step: in the step itself, on its event loop, or in a signal's handler that interrupts its hub.
@@ -118,12 +120,16 @@ class Leader:
 
     async def _run_async(self, work: Callable[[Lease], Awaitable[object]]) -> None:
         async def run(lease: Lease) -> None:
+            # An eager task runs before `create_task` returns.
+            self._step_task = asyncio.current_task()
             await work(lease)
 
+        # An eager task could reach the first step before `lead` has returned the leader that the step refers to.
+        await asyncio.sleep(0)
         call = self._native.first_step(threading.get_ident())
         while step := await wait_async(call):
             # In a task of its own, so that no cancellation inside the step can end the leader.
-            task = self._step_task = asyncio.create_task(run(Lease(step.lease())))
+            task = asyncio.create_task(run(Lease(step.lease())))
             watch = Watch(step.interrupted(), task)
             try:
                 await asyncio.wait([task])
@@ -145,7 +151,8 @@ class Leader:
 
     def _log_failure(self, error: BaseException) -> None:
         flush_log()
-        logger.error("the leader's step has failed name=%r", self._name, exc_info=error)
+        with surviving_handlers():
+            logger.error("the leader's step has failed name=%r", self._name, exc_info=error)
 
     @contextmanager
     def _ending_in_a_fork(self) -> Iterator[None]:
@@ -196,5 +203,6 @@ def _stop_all() -> None:
     leaders = list(_on_threads)
     for leader in leaders:
         leader.stop(0)
+    end = time.monotonic() + _EXIT_WAIT_S
     for leader in leaders:
-        leader.stop(_EXIT_WAIT_S)
+        leader.stop(max(0, end - time.monotonic()))

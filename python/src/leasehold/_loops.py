@@ -11,7 +11,7 @@ from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from ._hubs import ANSWER_EVERY_S
-from ._log import FLUSH_EVERY_S, flush_log
+from ._log import flush_log
 from ._native import Bell, Pending
 
 T = TypeVar("T")
@@ -33,7 +33,7 @@ async def wait_async(call: Pending[T]) -> T:
 class Watch:
     """Cancels a task when a call ends with a reason, in the way of `asyncio.timeout`."""
 
-    def __init__(self, call: Pending[str], task: asyncio.Task[object] | None) -> None:
+    def __init__(self, call: Pending[str | None], task: asyncio.Task[object] | None) -> None:
         if task is None:
             raise RuntimeError("`async with` needs a task of asyncio")
         self._call = call
@@ -46,7 +46,8 @@ class Watch:
     def _check(self) -> None:
         if _listener(self._task.get_loop()).poll(self._call, self._check):
             self.reason = self._call.result()
-            self._task.cancel()
+            if self.reason is not None:
+                self._task.cancel()
 
     def stop(self) -> str | None:
         """Returns the reason, if that alone has cancelled the task."""
@@ -72,17 +73,18 @@ class _Listener:
         if call.poll(self.bell, id(call)):
             return True
         self.waiting[id(call)] = wake
-        if not self._has_timer:
+        if not self._is_reading and not self._has_timer:
             self._listen()
         return False
 
     def _listen(self) -> None:
         # An empty context, because these callbacks would keep the caller's variables.
-        if not self._is_reading and (file := self.bell.fileno()) is not None:
+        if (file := self.bell.fileno()) is not None:
             Context().run(self._loop.add_reader, file, self._answer)
             self._is_reading = True
-        self._loop.call_later(FLUSH_EVERY_S if self._is_reading else ANSWER_EVERY_S, self._tick, context=Context())
-        self._has_timer = True
+        else:
+            self._loop.call_later(ANSWER_EVERY_S, self._tick, context=Context())
+            self._has_timer = True
 
     def _tick(self) -> None:
         self._has_timer = False
@@ -90,12 +92,12 @@ class _Listener:
         if self.waiting and not self.bell.is_inherited():
             self._listen()
             self._answer()
-            flush_log()
 
     def _answer(self) -> None:
         for ticket in self.bell.answer():
             if wake := self.waiting.pop(ticket, None):
                 wake()
+        flush_log()
 
 
 # By the loop's id, which stays its own for as long as its listener lives.

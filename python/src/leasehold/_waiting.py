@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import threading
 from typing import TypeVar
 
 from ._hubs import current_hub
-from ._log import FLUSH_EVERY_S, flush_log
+from ._log import flush_log, is_main_thread
 from ._native import Pending
 
 T = TypeVar("T")
 
 # How long a signal's handler may wait while the main thread does. No portable wait without a file ends at a signal.
 _SIGNALS_EVERY_MS = 20
-_FLUSH_EVERY_MS = round(FLUSH_EVERY_S * 1e3)
 
 
 def wait(call: Pending[T]) -> T:
@@ -21,9 +19,10 @@ def wait(call: Pending[T]) -> T:
     try:
         if hub := current_hub():
             hub.wait(call)
-        elif not call.wait(_SIGNALS_EVERY_MS):
-            is_main = threading.get_ident() == threading.main_thread().ident
-            while not call.wait(_SIGNALS_EVERY_MS if is_main else _FLUSH_EVERY_MS):
+        else:
+            # No other thread has a timer. The native module wakes one caller at a time for the log.
+            limit_ms = _SIGNALS_EVERY_MS if is_main_thread() else None
+            while not call.wait(limit_ms):
                 flush_log()
         return call.result()
     finally:
