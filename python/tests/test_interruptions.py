@@ -77,7 +77,7 @@ def test_a_signal_during_the_last_statement_releases_and_fails_the_job(
 
 def test_a_signal_at_the_end_of_a_loops_body_releases(locks: Client, alarm: Callable[[], object]) -> None:
     def work() -> None:
-        # Python 3.12 and 3.13 have left the jump of such a loop outside of the statement's protection.
+        # Python 3.13 and 3.14 call no `__exit__` if a handler raises at the jump of such a loop.
         with locks.lease("job", ttl=30):
             alarm()
             for number in range(10**10):
