@@ -2230,7 +2230,8 @@ function propose(epoch, ...)
     if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.counted_us == 0) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+      local given_up = {Entries.process_of(roster.entries[at]), peer and peer.process}
+      for _, earlier in ipairs(is_entering and space.counted_us == 0 and {} or given_up) do
         if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
       Entries.set(at, entry)
@@ -2546,6 +2547,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
+  if space.is_founder then space.counted_us = max(space.counted_us, 1) end -- it has no predecessor
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   space.process, space.barred, space.lack = Members.draw_process(), '', nil
   Entries.start_roster()

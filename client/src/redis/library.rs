@@ -157,7 +157,7 @@ impl RedisEndpoint {
             error => error,
         })?;
         match decode(&reply, |fields| wire::decode_library_version(fields))? {
-            version @ ..LIBRARY_VERSION_MIN => Ok(Joined::TooOld(version)),
+            version if version < LIBRARY_VERSION_MIN.min(self.library.version) => Ok(Joined::TooOld(version)),
             _ => decode(&reply, |fields| wire::decode_join(fields)).map(Box::new).map(Joined::Reply),
         }
     }

@@ -96,6 +96,7 @@ mod settings {
 /// Servers and holders that fail.
 mod failures {
     mod backups;
+    mod catching_up;
     mod clock_jumps;
     mod copies;
     mod fixture;

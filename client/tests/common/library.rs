@@ -18,7 +18,7 @@ use leasehold_test_servers::{self as servers, CommandError, Server};
 pub const SPACE: &str = "lh@0";
 
 /// Follows a voter text whose mark is left out.
-const UNMARKED: char = '!';
+pub const UNMARKED: char = '!';
 
 /// The same, for the client's encoder.
 pub fn space() -> Space {
@@ -105,6 +105,23 @@ pub fn next_version() -> Library {
         text.replace(now, next)
     });
     Library { text: text.leak(), version: LIBRARY_VERSION + 1 }
+}
+
+/// Library 16 behind a translation, so that this client can stand in for one of 0.2.0 until another client replaces that library.
+/// In an ordinary set, each process has the id of its member.
+pub fn last_release() -> Library {
+    const TRANSLATED: &str = "
+    for at = 1, 2 do arguments[at] = arguments[at] and (string.gsub(arguments[at], '^(.*%x:%x.*)%+$', '%1')) end
+    local reply = call_it(arguments)
+    if (name ~= 'lh_join' and name ~= 'lh_look') or type(reply) ~= 'table' or reply[2] ~= 16 then return reply end
+    local entries, times = {}, {}
+    for id in string.gmatch(reply[7], '(%x+)@') do entries[#entries + 1], times[#times + 1] = id .. ':1', 0 end
+    if reply[3] ~= '' and not string.find(reply[7], '^failovers;') then reply[12], reply[14] = reply[4], '1 1 0 ' .. table.concat(entries, ',') end
+    if reply[14] ~= '' then reply[14] = reply[14] .. ' ' .. table.concat(times, ',') .. ' 32767' end
+    for _, field in ipairs({0, '-', '', ''}) do reply[#reply + 1] = field end
+    return reply";
+    let released = released(16);
+    Library { text: released.text.replace("return call_it(arguments)", TRANSLATED).leak(), ..released }
 }
 
 /// Runs a batch for this voter text, with the function that a client would call.

@@ -197,11 +197,21 @@ pub async fn locked_names(endpoints: &MemoryEndpoints) -> Vec<String> {
 
 /// Runs operations in the words of `batch.lua` on one member, in one step. Returns the code of each.
 pub fn run_in(server: &Server, space: &str, operations: &str) -> Vec<i64> {
-    let voter = call(server, &["lh_join", space, "look"])[2].to_string();
+    let voter = format!("{}+", call(server, &["lh_join", space, "look"])[2]);
     let reply =
         call(server, &Vec::from_iter(["lh_run", space, &voter].into_iter().chain(operations.split(' '))));
     assert!(reply[0].integer() > Some(0), "{operations}: {reply:?}");
     reply[1..].iter().step_by(2).map(|code| code.integer().unwrap()).collect()
+}
+
+/// Keeps a new process from catching up for the set's longest TTL, as a batch from a client of 0.2.0 does. It serves its quarantine.
+pub fn stop_pages(servers: &[Server]) {
+    for server in servers {
+        for space in spaces(server) {
+            let voter = call(server, &["lh_join", &space, "look"])[2].to_string();
+            assert!(call(server, &["lh_run", &space, &voter])[0].integer() > Some(0));
+        }
+    }
 }
 
 /// The codes with which [`run_in`] says yes.

@@ -14,7 +14,7 @@ const LONG: Duration = Duration::from_secs(30);
 
 /// Makes a set of three on these servers with library 16, and upgrades it. Each kind of vote from before must still count.
 pub(crate) async fn assert_votes_outlast(builder: ClientBuilder, servers: &[Server]) {
-    let released = builder.clone().function_library(library::released(16));
+    let released = builder.clone().function_library(library::last_release());
     admin::declare_new(released.clone()).await.unwrap();
     let old = common::connect(released.clone()).await;
     let job = |client: &Client| {

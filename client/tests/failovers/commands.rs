@@ -60,7 +60,7 @@ async fn failovers_are_switched_on_for_a_set_with_a_replica_and_off_without() {
 async fn an_upgrade_of_the_library_keeps_the_roster() {
     let servers = RedisServers::start().unwrap();
     let builder = builder(servers.urls());
-    admin::declare_new(builder.clone().failovers(true).function_library(library::released(16)))
+    admin::declare_new(builder.clone().failovers(true).function_library(library::last_release()))
         .await
         .unwrap();
     common::connect(builder.clone()).await.lease("job").acquire().await.unwrap().release().await.unwrap();

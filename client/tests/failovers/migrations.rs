@@ -213,7 +213,7 @@ async fn tokens_grow_after_a_member_has_lost_its_mark() {
 async fn a_lease_outlasts_two_upgrades_and_migrations_that_are_called_off() {
     let cluster = start_cluster(1, false, 1);
     let (builder, node) = (patient(&cluster), &cluster.nodes()[0]);
-    let old = builder.clone().function_library(library::released(16));
+    let old = builder.clone().function_library(library::last_release());
     admin::declare_new(old.clone()).await.unwrap();
     let lease = common::held(&common::connect(old).await, "job", Duration::from_secs(30)).await;
     assert_eq!(command(node, &format!("EXISTS lh:{TAG}:lock:job")), "1");

@@ -88,7 +88,11 @@ impl VotingServer {
     /// The reason for a quarantine. `None` if the server votes.
     pub(crate) fn quarantine(&self) -> Option<String> {
         let joined = self.join(&JoinRequest::Look);
-        assert_eq!(joined.voter.as_deref(), Some(&*self.voter), "it is still the same member");
+        assert_eq!(
+            joined.voter.as_deref(),
+            Some(self.voter.trim_end_matches(library::UNMARKED)),
+            "it is still the same member"
+        );
         joined.quarantine.map(|quarantine| {
             assert!(quarantine.left_ms <= QUARANTINE_MS, "{quarantine:?}");
             // It did not begin before the test.

@@ -71,7 +71,7 @@ pub enum MembershipError {
         /// The recorded address of its member.
         original: Arc<str>,
     },
-    /// The endpoint runs a new process at an unknown address, and a member is missing. It may be a copy.
+    /// The endpoint runs a new process at an unknown address, and has not got its member's place. It may be a copy.
     UnknownAddress {
         /// The recorded address of its member.
         original: Arc<str>,
@@ -185,8 +185,12 @@ impl MembershipError {
                 ],
             ),
             Self::UnknownAddress { original } => (
-                format!("it has the data of {original} at another address, and may be a copy: not every member answers"),
-                format!("list it as {original} if it is that server, or let this client reach every member").into(),
+                format!("it has the data of {original} at another address, so it is that server, or has a copy of its data"),
+                format!(
+                    "if it is that server, list it as {original}. A client that reaches every member gives it that place, and bars \
+                     the other server until that restarts"
+                )
+                .into(),
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
                 format!("it is a new process, and votes only after the other members have given up the old one; {missing} has not"),

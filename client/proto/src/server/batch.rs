@@ -103,6 +103,16 @@ impl<'a> Batch<'a> {
         {
             return Reply::Revoked(reason.clone());
         }
+        let is_of_holder = matches!(
+            action,
+            Action::Extend { .. }
+                | Action::Restore { .. }
+                | Action::Grace { .. }
+                | Action::RecordStart { .. }
+        );
+        if let Some(refusal) = self.dispute(&target).filter(|_| is_of_holder) {
+            return refusal;
+        }
         let ttl_ms_max = self.admission.ttl_ms();
         let outcome = match *action {
             Action::Acquire { ttl_ms, .. }
@@ -119,21 +129,25 @@ impl<'a> Batch<'a> {
                 Ok(self.acquire(&target, ttl_ms, proposal, Some(ticket)))
             }
             Action::KeepPlace => Ok(self.keep_place(&target)),
-            Action::Extend { ttl_ms, fence } => {
-                self.as_holder(&target, |this| this.extend(&target, ttl_ms, fence))
+            Action::Extend { ttl_ms, fence } => self.extend(&target, ttl_ms, fence),
+            Action::Restore { ttl_ms, fence } => {
+                self.restore(&target, ttl_ms, fence).inspect_err(|_| self.claim(&target, ttl_ms, fence))
             }
-            Action::Restore { ttl_ms, fence } => self.as_holder(&target, |this| {
-                this.restore(&target, ttl_ms, fence).inspect_err(|_| this.claim(&target, ttl_ms, fence))
-            }),
             Action::AdvanceToken { fence } => self.advance_token(&target, fence),
-            Action::Grace { ttl_ms } => self.as_holder(&target, |this| this.grace(&target, ttl_ms)),
+            Action::Grace { ttl_ms } => self.grace(&target, ttl_ms),
             Action::Validate => self.validate(&target),
             Action::LastStart { period_ms } => Ok(self.last_start(&target, period_ms)),
-            Action::RecordStart { period_ms } => {
-                self.as_holder(&target, |this| this.record_start(&target, period_ms))
-            }
+            Action::RecordStart { period_ms } => self.record_start(&target, period_ms),
             Action::Release => Ok(self.release(&target)),
         };
-        outcome.unwrap_or_else(|refusal| refusal)
+        match outcome {
+            // That would end the lease, whose own lock may be among those that are still to be copied.
+            Err(Reply::Held { .. })
+                if is_of_holder && self.quarantine_ms > 0 && self.admission.has_copies =>
+            {
+                Reply::Quarantined { left_ms: self.quarantine_ms }
+            }
+            Ok(reply) | Err(reply) => reply,
+        }
     }
 }

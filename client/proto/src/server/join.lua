@@ -77,6 +77,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
+  if space.is_founder then space.counted_us = max(space.counted_us, 1) end -- it has no predecessor
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   space.process, space.barred, space.lack = Members.draw_process(), '', nil
   Entries.start_roster()

@@ -45,29 +45,13 @@ impl<Own> LockState<Own> {
 
 /// An operation that returns `Err` has changed nothing. Both are its reply.
 impl Batch<'_> {
-    /// Runs a holder's operation, unless copies dispute the name.
-    pub(super) fn as_holder(
-        &mut self,
-        target: &Target,
-        operation: impl FnOnce(&mut Self) -> Result<Reply, Reply>,
-    ) -> Result<Reply, Reply> {
+    /// The refusal of a holder's operation, if copies dispute the name.
+    pub(super) fn dispute(&self, target: &Target) -> Option<Reply> {
         let votes = &self.admission.votes;
-        if let Some((&graced, _)) = votes.graces.get(&target.lock, self.now_us)
-            && (graced == SEVERAL
-                || votes
-                    .locks
-                    .get(&target.lock, self.now_us)
-                    .is_some_and(|((holder, _), _)| *holder != graced))
-        {
-            return Err(Reply::Refused(DISPUTED.into()));
-        }
-        match operation(self) {
-            // That would end the lease, whose own lock may be among those that are still to be copied.
-            Err(Reply::Held { .. }) if self.quarantine_ms > 0 && self.admission.has_copies => {
-                Err(Reply::Quarantined { left_ms: self.quarantine_ms })
-            }
-            outcome => outcome,
-        }
+        let (&graced, _) = votes.graces.get(&target.lock, self.now_us)?;
+        let held = votes.locks.get(&target.lock, self.now_us);
+        (graced == SEVERAL || held.is_some_and(|((holder, _), _)| *holder != graced))
+            .then(|| Reply::Refused(DISPUTED.into()))
     }
 
     /// Refuses to settle the token of a lock that is a copy, or that a new process may have copied.

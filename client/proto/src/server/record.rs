@@ -319,6 +319,8 @@ impl AdmissionRecord {
         self.set = Some(record.clone());
         (self.peers, self.roster, self.lack, self.barred) = (Peers::default(), None, None, Vec::new());
         self.is_founder = is_founder;
+        // A founder has no predecessor.
+        self.counted_us = self.counted_us.max(is_founder.into());
         self.inherited_until_us = 0;
         self.draw_process(process_bits);
     }

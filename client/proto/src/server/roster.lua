@@ -39,7 +39,8 @@ function propose(epoch, ...)
     if entry ~= roster.entries[at] and entry ~= Entries.NONE then
       local peer = space.peers[ids[at]]
       -- What a new process has is no evidence: it may come from an old record.
-      for _, earlier in ipairs(not (is_entering and space.counted_us == 0) and {Entries.process_of(roster.entries[at]), peer and peer.process} or {}) do
+      local given_up = {Entries.process_of(roster.entries[at]), peer and peer.process}
+      for _, earlier in ipairs(is_entering and space.counted_us == 0 and {} or given_up) do
         if earlier ~= Entries.process_of(entry) then Entries.bar(earlier) end
       end
       Entries.set(at, entry)

@@ -115,8 +115,7 @@ async fn sockets_in_the_file_system() {
     common::eventually("it is down", down).await;
     assert_eq!(client.lease("job").acquire().await.unwrap().votes(), 2);
     servers.server(0).restart(Data::Keep).unwrap();
-    let back = || matches!(client.endpoints()[0].state, EndpointState::Quarantined { .. });
-    common::eventually("it is back, and has forgotten", back).await;
+    common::ready(&client, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

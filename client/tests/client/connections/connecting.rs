@@ -83,8 +83,7 @@ async fn an_endpoint_that_starts_later_joins() {
     servers.server(1).kill().unwrap();
     let client = common::builder(&servers).connect().await.unwrap();
     servers.server(1).restart(leasehold_test_servers::Data::Discard).unwrap();
-    let joined = || matches!(client.endpoints()[1].state, EndpointState::Quarantined { .. });
-    common::eventually("it is admitted, into quarantine", joined).await;
+    common::ready(&client, 3).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

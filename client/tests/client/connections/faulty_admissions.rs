@@ -26,7 +26,7 @@ fn patient(url: String) -> ClientBuilder {
 /// A set of one with the last release's library, so that an admission includes an upgrade.
 async fn outdated_server() -> (Server, CommandProxy) {
     let server = common::lone_server();
-    admin::declare_new(patient(server.url()).function_library(library::released(16))).await.unwrap();
+    admin::declare_new(patient(server.url()).function_library(library::last_release())).await.unwrap();
     let proxy = CommandProxy::start(server.port()).await;
     (server, proxy)
 }
@@ -124,8 +124,10 @@ async fn an_admission_that_is_slower_than_a_dial_ends_while_a_renewal_waits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refused_upgrade_is_not_uploaded_with_each_admission() {
     let (server, proxy) = outdated_server().await;
+    // No client votes with the last release's library, so it is the next upgrade that is refused.
+    common::connect(patient(server.url())).await.disconnect();
     proxy.fail("LOAD", Fault::Error, ALWAYS);
-    let client = common::connect(patient(proxy.url())).await;
+    let client = common::connect(patient(proxy.url()).function_library(library::next_version())).await;
     for _ in 0..3 {
         server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
         client.lease("job").acquire().await.unwrap().release().await.unwrap();

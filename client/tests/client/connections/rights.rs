@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 use leasehold::internal::admin::{self, LeaseStanding, Lookout, NamePattern};
-use leasehold::{ClientBuilder, Credentials, EndpointState};
+use leasehold::{ClientBuilder, Credentials};
 use leasehold_test_servers::{RedisServers, Server, ServerOptions};
 
 use crate::common;
@@ -83,10 +83,10 @@ async fn do_all(list: &str) {
 
     servers.servers()[1].command(&["FLUSHALL"]).unwrap();
     servers.servers()[2].command(&["FUNCTION", "FLUSH"]).unwrap();
-    let quarantined = || matches!(client.endpoints()[2].state, EndpointState::Quarantined { .. });
     // A lease that is held for a while tries to get its lock on every server.
     let other = client.lease("other").acquire().await.unwrap();
-    common::eventually("the one without functions is quarantined", quarantined).await;
+    let ready = || servers.servers()[2].command(&["FCALL", "lh_ready", "0"]).is_ok();
+    common::eventually("the one without functions has caught up", ready).await;
     other.release().await.unwrap();
     for report in admin::members(&builder(&servers, OPERATOR)).await.unwrap() {
         assert_eq!(report.members.len(), 3, "{report}");

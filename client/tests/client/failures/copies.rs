@@ -61,14 +61,13 @@ async fn a_copied_data_folder_gives_no_second_vote() {
     };
     assert!(second_holder.is_none() || !held.is_valid(), "two hold it: {held:?} {second_holder:?}");
     second.resume().unwrap();
-    common::ready(&old, 3).await;
+    old.lease("other").wait(TTL * 5).acquire().await.unwrap();
 }
 
 /// The address now leads to the new process, while connections to the old one last for some time. Nobody may
-/// get a lease that another client holds, and the new process must report that it is not ready until the old
-/// one has stopped.
+/// get a lease that another client holds, and the old process's clients go on with the other two servers.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upgraded_server_votes_when_the_old_process_has_stopped() {
+async fn an_upgraded_server_takes_the_place_of_an_old_process_that_still_runs() {
     let mut servers = servers().await;
     let way = Proxy::start(servers.servers()[0].port()).unwrap();
     let [_, second, third] = servers.urls();
@@ -78,11 +77,12 @@ async fn an_upgraded_server_votes_when_the_old_process_has_stopped() {
 
     let upgraded = servers.servers()[0].copy().unwrap();
     way.set_target(upgraded.port());
-    let new = builder(urls).connect().await.unwrap();
+    let new = common::connect(builder(urls)).await;
     let begun = Instant::now();
     let mut before: Option<Lease> = None;
-    // Longer than the new process's quarantine.
-    while begun.elapsed() < Duration::from_secs(7) {
+    kept.validate().await.unwrap();
+    drop(kept);
+    while begun.elapsed() < TTL * 2 {
         for (number, client) in [&old, &new].into_iter().enumerate() {
             let paused = &servers.servers()[1 + number];
             paused.pause().unwrap();
@@ -95,22 +95,14 @@ async fn an_upgraded_server_votes_when_the_old_process_has_stopped() {
             }
             paused.resume().unwrap();
         }
-        let refusal = upgraded.command(&["FCALL", "lh_ready", "0"]).expect_err("the old process still votes");
-        assert!(refusal.to_string().contains("NOTREADY"), "{refusal}");
     }
     drop(before);
-    assert!(kept.is_valid(), "the old process was good for its clients");
-    // Until the old one's clients object, the new process may be about to replace it, and is in quarantine.
-    let is_refused = || new.endpoints()[0].state.to_string().contains("a copy of its data");
-    common::eventually("the new process is called a copy", is_refused).await;
+    let is_refused = || old.endpoints()[0].state.to_string().contains("given this server up");
+    common::eventually("the old process is barred", is_refused).await;
 
     servers.server(0).kill().unwrap();
-    // An objection lasts for 5 s, and the report that the server is not ready for 8 s.
-    tokio::time::sleep(Duration::from_secs(8)).await;
-    common::ready(&new, 3).await;
     common::ready(&old, 3).await;
     until_ready(&upgraded).await;
-    kept.validate().await.unwrap();
 }
 
 /// A member was briefly a replica of another one. It must get its own place back, and so must the other one

@@ -36,6 +36,7 @@ async fn is_noticed(client: &Client) {
 async fn flushed_functions() {
     let (servers, client) = common::connected().await;
     let held = common::held(&client, "long", Duration::from_secs(30)).await;
+    common::stop_pages(servers.servers());
     servers.servers()[1].command(&["FUNCTION", "FLUSH"]).unwrap();
     is_noticed(&client).await;
     assert!(held.is_valid());
@@ -58,6 +59,7 @@ async fn a_database_that_is_swapped_back() {
 async fn a_data_set_replaced_by_replication() {
     let (servers, client) = common::connected().await;
     let [_, second, _] = servers.servers();
+    common::stop_pages(servers.servers());
     let other = common::lone_server();
     replicate(&other, second).await;
     second.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
@@ -88,6 +90,7 @@ async fn a_failover_to_a_replica() {
     })
     .await;
 
+    common::stop_pages(servers.servers());
     let replica = common::lone_server();
     replicate(&servers.servers()[1], &replica).await;
     servers.server(1).kill().unwrap();
@@ -120,6 +123,7 @@ async fn clients_that_admit_at_once_write_one_record_and_one_quarantine() {
     }
     let member = |server: &Server| server.command(&["GET", "lh:member"]).unwrap().text().map(str::to_owned);
     let before = member(&servers.servers()[1]);
+    common::stop_pages(servers.servers());
     servers.servers()[1].command(&["FUNCTION", "FLUSH"]).unwrap();
     // All clients find the library missing, in any order of their requests.
     let mut tasks = tokio::task::JoinSet::new();

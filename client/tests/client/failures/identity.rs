@@ -45,15 +45,21 @@ async fn two_addresses_that_come_to_lead_to_one_server_are_one_vote() {
     .await;
 }
 
-/// The server's vote as the first endpoint may still count in a round that the second endpoint has not
-/// answered yet.
+/// Rosters keep its earlier votes as the first endpoint apart, so it need not wait.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_was_one_endpoint_is_not_at_once_another() {
-    led_about("was endpoint 1 until now", |ways, ports| {
-        for (way, port) in ways.iter().zip([ports[1], ports[0]]) {
-            way.set_target(port);
-            way.close_connections();
-        }
-    })
-    .await;
+async fn servers_that_swap_their_addresses_keep_a_lease_and_go_on_voting() {
+    let mut servers = common::servers().await;
+    let ports = [0, 1].map(|index| servers.servers()[index].port());
+    let ways = ports.map(|port| Proxy::start(port).unwrap());
+    let urls = [ways[0].url(), ways[1].url(), servers.servers()[2].url()];
+    let client = common::connect(common::builder(&servers).endpoints(urls)).await;
+    let held = client.lease("job").acquire().await.unwrap();
+    for (way, port) in ways.iter().zip([ports[1], ports[0]]) {
+        way.set_target(port);
+        way.close_connections();
+    }
+    servers.server(2).kill().unwrap();
+    let wait = Duration::from_secs(10);
+    drop(client.lease("other").wait(wait).acquire().await.unwrap());
+    assert!(client.lease("job").try_acquire().await.is_err() && held.is_valid());
 }

@@ -77,13 +77,15 @@ async fn servers_that_restart_with_their_data_are_admitted_again_without_help() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_restarts_without_its_data_gives_no_vote_until_its_quarantine_is_over() {
+async fn a_server_that_restarts_without_its_data_and_cannot_catch_up_gives_no_vote_until_its_quarantine_is_over()
+ {
     let (mut servers, client) = common::connected().await;
     let lease = client.lease("job").ttl(Duration::from_secs(30)).acquire().await.unwrap();
     common::eventually("all three hold it", || {
         servers.servers().iter().all(|server| common::lock_value(server, "job").is_some())
     })
     .await;
+    common::stop_pages(servers.servers());
     servers.server(0).restart(Data::Discard).unwrap();
     // With this vote, and another one forgotten in the same way, another client could get the name.
     let other = common::client_of(&servers, 2).await;

@@ -17,6 +17,13 @@ async fn becomes(fixture: &Fixture, what: &str, is: impl Fn(&EndpointState) -> b
     common::eventually(&format!("{what}: {:?}", fixture.client), || is(&fixture.state())).await;
 }
 
+/// Checks that the endpoint has caught up, long before its quarantine would have ended.
+async fn stands_in_for_another(fixture: &mut Fixture) {
+    becomes(fixture, "it has caught up", |state| *state == EndpointState::Ready).await;
+    fixture.servers.server(2).kill().unwrap();
+    fixture.goes_on().await;
+}
+
 /// Waits until the endpoint is ready again, and all held leases have their lock on it.
 async fn votes_again(fixture: &mut Fixture) {
     becomes(fixture, "it is ready again", |state| *state == EndpointState::Ready).await;
@@ -86,8 +93,7 @@ async fn hung_and_resumed_in_the_middle_of_batches() {
 async fn restarted_empty() {
     let mut fixture = Fixture::struck_by(&Fault::RestartedEmpty).await;
     fixture.goes_on().await;
-    assert!(is_quarantined(&fixture.state()), "{:?}", fixture.client);
-    fixture.says(&["in quarantine", "forgotten"]).await;
+    stands_in_for_another(&mut fixture).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,8 +107,7 @@ async fn restarted_from_an_old_append_only_file() {
     fixture.strike(&Fault::RestartedFromOldData);
     fixture.goes_on().await;
     assert!(late.is_valid());
-    assert!(is_quarantined(&fixture.state()), "{:?}", fixture.client);
-    fixture.says(&["in quarantine", "forgotten"]).await;
+    stands_in_for_another(&mut fixture).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -117,8 +122,7 @@ async fn its_keys_flushed() {
 async fn its_functions_flushed() {
     let mut fixture = Fixture::struck_by(&Fault::FunctionsFlushed).await;
     fixture.goes_on().await;
-    assert!(is_quarantined(&fixture.state()), "{:?}", fixture.client);
-    fixture.says(&["in quarantine", "forgotten"]).await;
+    stands_in_for_another(&mut fixture).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -160,7 +160,7 @@ async fn lost_requests_do_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_kind_of_restart_costs_a_quarantine_and_no_lease() {
+async fn after_every_kind_of_restart_a_server_catches_up_and_no_lease_ends() {
     let endpoints = endpoints(8);
     let client = client(&endpoints).await;
     let lease = client.lease("job").acquire().await.unwrap();
@@ -173,9 +173,10 @@ async fn every_kind_of_restart_costs_a_quarantine_and_no_lease() {
     for forget in forget {
         forget();
         common::eventually("it is quarantined", quarantined).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        assert!(!quarantined() && server.has_lock("job"));
         assert_eq!(lease.state(), LeaseState::Held);
         tokio::time::sleep(Duration::from_secs(40)).await;
-        assert!(!quarantined());
         assert_eq!(lease.votes(), 3, "it has grown back");
     }
 }

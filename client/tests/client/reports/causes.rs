@@ -117,9 +117,10 @@ async fn no_client_is_shown_a_way_around_a_quarantine() {
 #[tokio::test(start_paused = true)]
 async fn each_endpoint_has_the_kind_of_its_reason_whatever_its_words_are() {
     let (endpoints, client) = in_memory().await;
+    endpoints.servers()[1..].iter().for_each(MemoryServer::restart);
+    client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
     endpoints.servers()[0].refuse("granted in quarantine (while recording the start)");
     endpoints.servers()[1].disconnect();
-    endpoints.servers()[2].restart();
     let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
     let AcquireError::NoQuorum { endpoints, start_may_count: false, .. } = &error else { panic!("{error}") };
     let kinds = Vec::from_iter(endpoints.0.iter().map(|endpoint| endpoint.kind));

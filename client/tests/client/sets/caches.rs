@@ -70,7 +70,7 @@ async fn a_cache_that_has_voted_cannot_be_declared_new() {
 async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
     let servers = RedisServers::start_with(ServerOptions::default().cache()).unwrap();
     let builder = common::builder(&servers).max_ttl(Duration::from_secs(4));
-    let old = builder.clone().function_library(library::released(16));
+    let old = builder.clone().function_library(library::last_release());
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let held = old.lease("job").acquire().await.unwrap();
@@ -121,18 +121,22 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
     let (log, server) = (log_lines::record(), Server::start(ServerOptions::default().cache()).unwrap());
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(10));
     let builder = builder.request_timeout(common::REQUEST_TIMEOUT);
-    admin::declare_new(builder.clone().function_library(library::released(16))).await.unwrap();
+    admin::declare_new(builder.clone().function_library(library::last_release())).await.unwrap();
     server.ask("CONFIG SET maxmemory 1").unwrap();
     let told = format!("{:?}", admin::diagnose(&builder).await.unwrap());
     assert!(told.contains("first raise its maxmemory"), "{told}");
-    let is_logged = || log.about(&server).iter().any(|line| line.contains("first raise its maxmemory"));
-    common::eventually("it is logged", is_logged).await;
     server.ask("CONFIG SET maxmemory 16mb").unwrap();
     let findings = admin::diagnose(&builder).await.unwrap();
     assert!(
         findings.iter().all(|found| !found.is_fault && !found.finding.contains("version")),
         "{findings:?}"
     );
+
+    // A library that still serves its clients is only logged.
+    server.ask("CONFIG SET maxmemory 1").unwrap();
+    admin::diagnose(&builder.function_library(library::next_version())).await.unwrap();
+    let is_logged = || log.about(&server).iter().any(|line| line.contains("first raise its maxmemory"));
+    common::eventually("it is logged", is_logged).await;
 }
 
 /// The server pauses while it hands them over.
@@ -141,7 +145,7 @@ async fn a_cache_without_memory_for_the_upgrade_names_its_remedy() {
 async fn an_upgrade_with_a_quarter_of_a_million_copies_loses_no_lease_with_the_default_ttl() {
     let server = Server::start(ServerOptions::default().cache()).unwrap();
     let builder = Client::builder().endpoints([server.url()]).connect_timeout(Duration::from_secs(30));
-    let old = builder.clone().function_library(library::released(16));
+    let old = builder.clone().function_library(library::last_release());
     admin::declare_new(old.clone()).await.unwrap();
     let old = common::connect(old).await;
     let voter = library::join(&server, &JoinRequest::Look).unwrap().voter.unwrap();

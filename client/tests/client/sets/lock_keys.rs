@@ -22,7 +22,7 @@ async fn an_upgrade_keeps_every_vote_of_caches() {
 /// A lease that library 16 has granted for the set's longest TTL, and a client that has replaced that library since.
 async fn upgraded_under_a_lease(builder: ClientBuilder, ttl: Duration) -> (Lease, Client) {
     let builder = builder.max_ttl(ttl).ttl(ttl);
-    let released = builder.clone().function_library(library::released(16));
+    let released = builder.clone().function_library(library::last_release());
     admin::declare_new(released.clone()).await.unwrap();
     let lease = common::held(&common::connect(released).await, "job", ttl).await;
     (lease, common::connect(builder).await)

@@ -17,7 +17,7 @@ const LAST: u32 = 16;
 /// A set that runs the last release's library, a client that leaves it alone, and a lease of that client.
 async fn released_set() -> (RedisServers, Client, Lease) {
     let servers = RedisServers::start().unwrap();
-    let builder = common::builder(&servers).function_library(library::released(LAST));
+    let builder = common::builder(&servers).function_library(library::last_release());
     admin::declare_new(builder.clone()).await.unwrap();
     let client = common::connect(builder).await;
     let lease = client.lease("kept").acquire().await.unwrap();
@@ -74,25 +74,10 @@ async fn a_waiter_that_a_released_library_has_queued_joins_the_queue_of_the_new_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_may_not_load_functions_works_with_a_released_library() {
-    let (servers, old, kept) = released_set().await;
-    for server in servers.servers() {
-        server.command(&["ACL", "SETUSER", "default", "-function"]).unwrap();
-    }
-    let new = common::client(&servers).await;
-    let refused = new.lease("kept").try_acquire().await;
-    assert!(matches!(refused, Err(AcquireError::Held { .. })), "{refused:?}");
-    kept.renew().await.unwrap();
-    hand_over(&old, &new).await;
-    hand_over(&new, &old).await;
-    assert_all_vote_with(&servers, LAST);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_set() {
     for failovers in [false, true] {
         let servers = RedisServers::start().unwrap();
-        let old = common::builder(&servers).function_library(library::released(LAST));
+        let old = common::builder(&servers).function_library(library::last_release());
         admin::declare_new(old.failovers(failovers)).await.unwrap();
         let keeping = &servers.servers()[1];
         keeping.command(&["ACL", "SETUSER", "default", "-function|load"]).unwrap();
@@ -101,14 +86,14 @@ async fn doctor_names_the_member_that_keeps_an_older_library_in_every_kind_of_se
         findings.retain(|found| found.finding.contains("function library"));
         let [found] = &findings[..] else { panic!("{findings:?}") };
         assert_eq!(found.endpoint, Some(format!("127.0.0.1:{}", keeping.port())));
-        let versions = format!("has version {LAST}, this command has {LIBRARY_VERSION}");
+        let versions = format!("has version {LAST}, and this client needs {LIBRARY_VERSION_MIN}");
         assert!(found.finding.contains(&versions) && found.remedy.contains("+function|load"), "{found:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_library_gets_a_used_set_to_be_declared_new_for_its_replica() {
-    for library in [library::released(LAST), Library::CURRENT] {
+    for library in [library::last_release(), Library::CURRENT] {
         let start =
             || Server::start(ServerOptions::default().setting("repl-diskless-sync-delay", "0")).unwrap();
         let (server, replica) = (start(), start());
@@ -201,7 +186,7 @@ async fn a_library_that_is_too_old_is_replaced_and_its_server_outwaits_its_locks
         assert!(server.says("EXISTS lh:lock:kept", "0"), "{}: it votes while its lock lasts", old.version);
         assert_eq!(client.lease("kept").acquire().await.unwrap().fencing_token().get(), token + 1);
     };
-    assert!(join_all(too_old().map(check)).await.len() >= 3);
+    assert!(join_all(too_old().filter(|old| old.version < LAST).map(check)).await.len() >= 3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -225,10 +210,8 @@ async fn a_library_that_is_too_old_and_cannot_be_replaced_is_refused_until_docto
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_tells_its_protocol_number_to_the_last_releases_library() {
+async fn a_client_tells_its_protocol_number_to_the_library() {
     let server = common::lone_server();
-    server.command(&["FUNCTION", "LOAD", library::released(LAST).text]).unwrap();
-    server.ask("ACL SETUSER default -function").unwrap();
     server.ask("CONFIG SET slowlog-log-slower-than 0 slowlog-max-len 10000").unwrap();
     assert!(admin::members(&Client::builder().endpoints([server.url()])).await.unwrap()[0].answers);
     let calls = server.ask("SLOWLOG GET -1").unwrap();

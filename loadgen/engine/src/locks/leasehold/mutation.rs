@@ -157,14 +157,17 @@ async fn call(server: &Client, function: &str, arguments: &[&str]) -> Result<Val
         .await
 }
 
-/// Replaces the function library with one that has no quarantine. Each replacement drops a server's locks, so it happens only once.
+/// Replaces the function library with one that has no quarantine, and copies no lock. Each replacement drops a server's locks, so it happens only once.
 async fn replace_library(servers: &[Client]) {
-    let right = "function quarantine_left_ms()";
+    let skips = [("function quarantine_left_ms()", "0"), ("function read_page(cursor)", "nil")];
+    let skip = |text: String, (right, value): (&str, &str)| {
+        text.replacen(right, &format!("{right} do return {value} end"), 1)
+    };
     for server in servers {
         if call(server, IS_MUTATED, &[]).await.is_ok() {
             continue;
         }
-        let wrong = LIBRARY.replacen(right, &format!("{right} do return 0 end"), 1)
+        let wrong = skips.into_iter().fold(LIBRARY.to_owned(), skip)
             + &format!("\nredis.register_function('{IS_MUTATED}', function() return 1 end)");
         // A server that is down has no library.
         let load = CustomCommand::new_static("FUNCTION", None, false);
