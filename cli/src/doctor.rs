@@ -11,8 +11,9 @@ use serde_json::json;
 
 use crate::endpoints::Endpoints;
 
-/// The pause between checks.
-const LOOK: Duration = Duration::from_secs(1);
+/// The first pause between checks, and the longest. A server that can catch up needs only a moment.
+const PAUSE_MIN: Duration = Duration::from_millis(100);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Arguments of `leasehold doctor`.
 #[derive(Debug, Args)]
@@ -34,14 +35,15 @@ pub(crate) struct DoctorArgs {
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, AdminError> {
     let builder = args.endpoints.builder()?;
     let begun = Instant::now();
-    let mut told = Vec::new();
+    let (mut told, mut pause) = (Vec::new(), PAUSE_MIN);
     let findings = loop {
         let diagnosis = Diagnosis::begin(&builder).await?;
         if diagnosis.is_voting() || args.wait.is_none_or(|wait| begun.elapsed() >= wait) {
             break diagnosis.complete().await;
         }
         tell(diagnosis.findings(), &mut told);
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(pause).await;
+        pause = PAUSE_MAX.min(pause * 2);
     };
     let is_well = !findings.iter().any(|finding| finding.is_fault);
     if args.json {

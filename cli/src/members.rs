@@ -5,15 +5,14 @@ use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
-use leasehold::internal::admin::{self, AdminError, EndpointReport, Failure, Operator};
-use leasehold::internal::advice::{Action, Check};
+use leasehold::internal::admin::{self, AdminError, EndpointReport, Failure, Operator, Replaced, timestamp};
+use leasehold::internal::advice::{Action, Check, quoted};
 use leasehold::internal::terminal::{log, say};
 use leasehold::internal::time_argument;
 use leasehold::internal::{LISTED_TTL_MS_MAX, remedy, settings};
 use leasehold::{ClientBuilder, ConfigError};
 
 use crate::endpoints::{Endpoints, word};
-use crate::status::timestamp;
 use crate::votes::{count_votes, each_set, has_majorities, list_problem};
 
 const AT_ONCE: &str = "the set is new, so clients can acquire leases at once";
@@ -24,7 +23,8 @@ const LISTED_TTL_MAX: Duration = Duration::from_millis(LISTED_TTL_MS_MAX as u64)
 pub(crate) enum MembersCommand {
     /// Show each endpoint's set, and whether it votes; exits with 1 unless a majority does
     ///
-    /// An endpoint in quarantine is shown with the cause and the time left. A quarantine lasts slightly longer than
+    /// An endpoint in quarantine is shown with the cause and the time left. It ends early if it can copy from all other
+    /// members. Otherwise a quarantine lasts slightly longer than
     /// the set's longest TTL. It lasts about 31 s if the servers cannot be sure which TTLs were granted. That is so in
     /// a new set, after a majority has lost its data or left, and after an interrupted move. It is also so for a
     /// promoted replica in an ordinary set, and if a majority fails over at once.
@@ -81,7 +81,24 @@ pub(crate) enum MembersCommand {
         #[command(flatten)]
         endpoints: Endpoints,
     },
-    /// Replace, add or remove endpoints, or change the longest TTL, by moving everything to a new set
+    /// Give one member's place to an empty server at another address; ends no lease
+    ///
+    /// All other members must answer, and be listed in --endpoints. The old server may be dead, and its data never votes again.
+    /// The new one copies the locks and the jobs' records, and then votes. If the command is interrupted, run it again.
+    ///
+    /// Clients that list the new server use it at once. The others go on without that member, so give them the new list before you
+    /// replace another. The command refuses a set of one, and the slots of a cluster. It covers one namespace in one database.
+    Replace {
+        /// The member's address, as `members show` prints it
+        old: String,
+        /// The URL of the empty server
+        new: String,
+        #[command(flatten)]
+        endpoints: Endpoints,
+    },
+    /// Add, remove or replace several endpoints, or change the longest TTL, by moving everything to a new set
+    ///
+    /// To replace one server of three or five, use `members replace`, which ends no lease.
     ///
     /// All leases end, and none is granted until the longest TTL of both sets has passed. A scheduled job may be skipped.
     /// Several sets become fewer if primaries are missing.
@@ -185,6 +202,7 @@ pub(crate) async fn run(command: MembersCommand) -> Result<ExitCode, Box<dyn Err
         MembersCommand::New(set) => declare_new(set).await,
         MembersCommand::Spread { sets, endpoints, ttl } => spread(&endpoints, &ttl, sets).await,
         MembersCommand::Failovers { state, endpoints } => set_failovers(&endpoints, &state).await,
+        MembersCommand::Replace { old, new, endpoints } => replace(&endpoints, &old, &new).await,
         MembersCommand::Move { old, ttl, to, gone } => move_set(&old, &ttl, &to, &gone).await,
         MembersCommand::Forget(endpoints) => forget(&endpoints).await,
     }?;
@@ -260,6 +278,30 @@ async fn set_failovers(endpoints: &Endpoints, state: &str) -> Result<(), Failure
         Some(pause) => say!("failovers are {state}; the set grants leases in {} s", pause.as_secs() + 2),
         None => say!("failovers are {state} already"),
     }
+    Ok(())
+}
+
+async fn replace(endpoints: &Endpoints, old: &str, new: &str) -> Result<(), Failure> {
+    let Replaced { newcomer, list, has_old_left, reader } =
+        OPERATOR.replace(&endpoints.builder()?, old, new).await?;
+    let new = newcomer.endpoint;
+    match newcomer.reason {
+        None => say!("{new} is a member, and votes"),
+        Some(reason) => say!(
+            "{new} is a member, but does not vote yet ({reason}). It waits while clients of 0.2.0 are in use, or another member \
+             is in quarantine; {} returns when it votes",
+            reader.word(&Check::Wait.into())
+        ),
+    }
+    if has_old_left {
+        say!("{old} has left the set; its other data is untouched");
+    } else if old != new {
+        say!("{old} has not confirmed that it left, but the members refuse its data; keep it off");
+    }
+    say!("give every client the list {}", quoted(&list));
+    log!(
+        "warning: clients that do not list {new} go on without it, and a second replacement can cut them off"
+    );
     Ok(())
 }
 

@@ -163,7 +163,7 @@ async fn try_run(args: &RunArgs) -> Result<u8, Box<dyn Error>> {
             log!(
                 "job {name:?} is not started again within its interval, although its run of {} by {runner} {}. Check how far that \
                  got. To run it again, stop all retries, and then run it once with --min-interval 1s",
-                status::timestamp(started),
+                admin::timestamp(started),
                 run_failure(exit_status)
             );
             if io::stderr().is_terminal() {
@@ -206,12 +206,12 @@ fn tell_doubt(name: &str, cause: &str, left: Duration, was_first_request: bool) 
         Duration::ZERO => "The next call can tell again".to_owned(),
         left => format!(
             "That lasts until {} at the latest",
-            status::timestamp(SystemTime::now() + left + Duration::from_secs(1))
+            admin::timestamp(SystemTime::now() + left + Duration::from_secs(1))
         ),
     };
     let line = if was_first_request {
-        ". This call was the first request since, so the wait has only begun. Next time, this line in a crontab begins it \
-         earlier: */10 * * * * /usr/local/bin/leasehold run warm-up --wait 5m -- true"
+        ". This call was the first request since, so the wait has only begun. Next time, let the servers catch up (\"Without a \
+         connected client\" in docs/maintain.md), or begin it earlier with this line in a crontab: */10 * * * * /usr/local/bin/leasehold run warm-up --wait 5m -- true"
     } else {
         ""
     };

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use leasehold::internal::admin::{
-    AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Lookout, NamePattern, Status,
+    AdminError, EndpointReport, JobRun, LeaseReport, LeaseStanding, Lookout, NamePattern, Status, timestamp,
 };
 use leasehold::internal::advice::Check;
 use leasehold::internal::durations::about;
@@ -134,6 +134,10 @@ fn print_held(leases: &[LeaseReport]) {
 fn print_lease(lease: &LeaseReport) {
     say!("{}: {}", lease.name, standing(lease));
     print_run(lease, print_line);
+    if let Some(skip) = lease.skip {
+        let job = if lease.last_run.is_some() { "" } else { "if this is a scheduled job: " };
+        say!("  skipped      {job}{skip}, unless it has --on-unknown run; its last start is unknown");
+    }
     if matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown) {
         return;
     }
@@ -240,13 +244,6 @@ fn age(since: SystemTime) -> Duration {
     since.elapsed().unwrap_or_default()
 }
 
-/// A time in UTC, to the second.
-pub(crate) fn timestamp(at: SystemTime) -> String {
-    let seconds = at.duration_since(SystemTime::UNIX_EPOCH).map_or(0, |since| since.as_secs());
-    let at = i64::try_from(seconds).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
-    at.map_or_else(|| "-".to_owned(), |at| at.to_string())
-}
-
 fn in_json(status: &Status) -> Value {
     let endpoint = |report: &EndpointReport| {
         let EndpointReport { endpoint, members, votes, reason, set, .. } = report;
@@ -276,6 +273,10 @@ fn in_json(status: &Status) -> Value {
             "waiting": lease.waiters,
             "revoked": lease.revocation,
             "next_start_in_ms": lease.next_start.map(millis),
+            "skipped": lease.skip.map(|skip| json!({
+                "interval_counts_from": timestamp(skip.sure_since),
+                "until": skip.until.map(timestamp),
+            })),
             "last_run": lease.last_run.as_ref().map(|run| json!({
                 "host": run.runner.host,
                 "process_id": run.runner.process_id,

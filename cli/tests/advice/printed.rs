@@ -210,6 +210,21 @@ pub(crate) fn a_move_finds_a_silent_member() -> Verdict {
     scene.end(&new)
 }
 
+pub(crate) fn a_spare_is_listed_in_place_of_a_dead_member() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    let (spare, [first, second, _]) = (start(lasting()), servers.urls());
+    let new = [first, second, spare.url()].join(",");
+    [&spare, &servers.servers()[0]].into_iter().for_each(share);
+    servers.server(2).kill().unwrap();
+    let told = scene.ask("doctor", &new).lacks("members move");
+    scene.paste(&told, "members replace").has("is a member, and votes");
+    assert!(scene.is_held(), "the advice has ended the lease");
+    [&spare, &servers.servers()[0]].into_iter().for_each(assert_spared);
+    // The holder and its rival keep the old list, which leads to the old data again.
+    servers.server(2).restart(Data::Keep).unwrap();
+    scene.end_without_repeat(&new)
+}
+
 pub(crate) fn a_move_is_killed_halfway() -> Verdict {
     let (servers, mut scene) = three(lasting());
     let (spare, [first, second, _]) = (start(lasting()), servers.urls());

@@ -29,10 +29,12 @@ pub(crate) fn fail(words: &str, endpoints: &str) -> String {
     text(&output)
 }
 
-/// The move that a message advises.
+/// The move or the replacement that a message advises.
 pub(crate) fn advised(told: &str) -> &str {
     told.split('`')
-        .find(|part| part.starts_with("leasehold members move "))
+        .find(|part| {
+            ["move", "replace"].iter().any(|verb| part.starts_with(&format!("leasehold members {verb} ")))
+        })
         .unwrap_or_else(|| panic!("{told}"))
 }
 
@@ -119,10 +121,13 @@ fn a_member_that_was_replaced_only_in_the_list_is_named_in_the_advised_command()
         "{shown}"
     );
     assert_eq!(advised(&run("doctor", &new).1), advised(&shown));
+    assert!(
+        advised(&shown).contains("members replace") && advised(&told) == advised(&shown),
+        "{told}{shown}"
+    );
     paste(advised(&shown), &[]);
-    // The command fails, because the new set is in quarantine.
-    let (_, shown) = run("members show", &new);
-    assert!(shown.contains("of 3 members vote") && !shown.contains("members move"), "{shown}");
+    let shown = succeed("members show", &new);
+    assert!(shown.contains("3 of 3 members vote") && !shown.contains('`'), "{shown}");
 }
 
 #[test]

@@ -26,10 +26,10 @@ const TRIES_MAX: u32 = 3;
 type Failed = (String, CallError);
 
 /// The members of one set that answer.
-struct Members {
-    servers: Servers,
+pub(super) struct Members {
+    pub(super) servers: Servers,
     /// How many the set has.
-    len: usize,
+    pub(super) len: usize,
     /// Each one's [`Inventory::lost_us`] from before a move, whose quarantine would put all of them in doubt.
     lost_us: Option<Vec<u64>>,
 }
@@ -108,7 +108,7 @@ impl Servers {
         Origins(join_all(sets.into_iter().map(note)).await)
     }
 
-    fn members_of(&self, set: SetId, replies: &[Option<&JoinReply>]) -> Members {
+    pub(super) fn members_of(&self, set: SetId, replies: &[Option<&JoinReply>]) -> Members {
         let mut members =
             Members { servers: Self { endpoints: Vec::new(), ..self.clone() }, len: 0, lost_us: None };
         for (endpoint, reply) in self.endpoints.iter().zip(replies) {

@@ -41,7 +41,8 @@ impl Servers {
             Err(error) => [Some(unchecked(checkup, error.clone(), false)), None],
         }));
         let (found, shared) = tokio::join!(found, self.share_jobs(checkups, scans));
-        shared.into_iter().chain(found.into_iter().flatten().flatten()).collect()
+        let skips = self.find_skips(checkups, scans).await;
+        shared.into_iter().chain(skips).chain(found.into_iter().flatten().flatten()).collect()
     }
 
     async fn check_mark(&self, checkup: &Checkup) -> Result<Option<Finding>, CallError> {

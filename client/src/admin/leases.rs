@@ -13,6 +13,7 @@ use leasehold_proto::{LeaseName, OwnerId};
 use super::lookout::Lookout;
 use super::pattern::NamePattern;
 use super::servers::{Seen, Servers, Sets};
+use super::skips::Skip;
 use super::{AdminError, EndpointReport, Holder, JobRun};
 use crate::config::ClientBuilder;
 use crate::endpoint::search::{Incomplete, go_on_if, scan};
@@ -69,6 +70,8 @@ pub struct LeaseReport {
     pub last_run: Option<JobRun>,
     /// How long until that job may start again. `None` if its records have no mark, or have ended.
     pub next_start: Option<Duration>,
+    /// Until when a scheduled job of this name is skipped, if it was requested by name.
+    pub skip: Option<Skip>,
 }
 
 /// Whether a lease is held.
@@ -110,7 +113,9 @@ impl Lookout {
         let Some(name) = name else { return self.list(&NamePattern::new("*"), len_max).await };
         let name = LeaseName::from_text(name)?;
         let sets = self.look().await;
-        let (lease, slots) = tokio::join!(sets.route(&name).lease_with_run(&name), sets.slots(&name));
+        let (lease, slots, skip) =
+            tokio::join!(sets.route(&name).lease_with_run(&name), sets.slots(&name), sets.skip(&name));
+        let lease = lease.map(|lease| LeaseReport { skip, ..lease });
         let is_cut = slots.iter().any(|slot| slot.standing == LeaseStanding::Unknown);
         let exists =
             |slot: &LeaseReport| !matches!(slot.standing, LeaseStanding::Free | LeaseStanding::Unknown);
@@ -334,6 +339,7 @@ impl LeaseReport {
             revocation,
             last_run: None,
             next_start: None,
+            skip: None,
         }
     }
 }

@@ -65,8 +65,9 @@ impl Servers {
         let mut membership = self.membership();
         membership.handle_wall_clock(self.clock.now(), clock::wall_us());
         for (id, (sent, reply, received)) in membership.quorum().ids().zip(&looks) {
-            if let Ok(reply) = reply {
-                membership.handle_join(*sent, *received, id, JoinRequest::Look, reply.clone());
+            match reply {
+                Ok(reply) => membership.handle_join(*sent, *received, id, JoinRequest::Look, reply.clone()),
+                Err(_) => membership.handle_down(*received, id),
             }
         }
         Seen { replies: looks.into_iter().map(|(_, reply, _)| reply).collect(), membership, servers: self }

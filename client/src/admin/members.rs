@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use leasehold_proto::EndpointId;
 use leasehold_proto::membership::join::JoinReply;
 use leasehold_proto::membership::{Membership, MembershipError};
 
@@ -57,6 +58,7 @@ impl fmt::Display for EndpointReport {
 
 impl EndpointReport {
     fn new(
+        id: EndpointId,
         endpoint: &Arc<dyn AdminEndpoint>,
         reply: &Result<JoinReply, CallError>,
         membership: &Membership,
@@ -65,7 +67,12 @@ impl EndpointReport {
         let reply = match reply {
             Ok(reply) => reply,
             Err(error) => {
-                let reason = Some(error.worded(membership.reader()));
+                // The list's problem has the remedy for a server that was removed.
+                let reason = Some(if membership.is_removed(id) {
+                    error.trouble().problem.to_string()
+                } else {
+                    error.worded(membership.reader())
+                });
                 return Self {
                     endpoint,
                     answers: false,
@@ -135,7 +142,7 @@ impl Seen {
             let mut report = EndpointReport {
                 list_problem: list_problem.clone(),
                 set: servers.number,
-                ..EndpointReport::new(endpoint, reply, membership)
+                ..EndpointReport::new(id, endpoint, reply, membership)
             };
             let given_up =
                 || membership.roster_error(id).filter(|error| matches!(error, MembershipError::Copy { .. }));

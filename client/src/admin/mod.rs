@@ -46,11 +46,17 @@ mod neighbours;
 #[cfg(feature = "operators")]
 pub(crate) mod pattern;
 #[cfg(feature = "operators")]
+pub(crate) mod replacement;
+#[cfg(feature = "operators")]
 pub(crate) mod revocation;
 #[cfg(feature = "operators")]
 mod scan;
 #[cfg(feature = "operators")]
+pub(crate) mod skips;
+#[cfg(feature = "operators")]
 mod spread;
+#[cfg(feature = "operators")]
+pub(crate) mod timestamp;
 #[cfg(feature = "operators")]
 mod votes;
 

@@ -57,10 +57,7 @@ impl Operator {
         let mut neighbours = old.find_neighbours(Some(&new), &[]).await;
         let is_old = |label: &str| old.endpoints.iter().any(|other| is_same(other.label(), label));
         gone.iter().filter(|label| !is_old(label)).for_each(|label| neighbours.miss(label));
-        let doubt = neighbours
-            .doubt()
-            .map(|doubt| format!("{doubt}. Repeat this command for each that your clients use"));
-        neighbours.warning().iter().chain(&doubt).for_each(|note| (self.tell)(note));
+        neighbours.warning().into_iter().chain(neighbours.repetition()).for_each(|note| (self.tell)(&note));
         let sets = new.choose_sets_like(&old, self.tell).await;
         let (origins, targets) = (old.origins().await, new.clone());
         let doubts_empty = !old.reader.creates_sets;
@@ -90,7 +87,13 @@ impl Operator {
             () => MAY_MISS,
         };
         let command = command.with_sets(sets).with_old_list(old_list).doubting_empty(doubts_empty);
-        let pause = Change::new(self, &servers).run_at(price, command).await?;
+        let outcome = Change::new(self, &servers).run_at(price, command).await;
+        if let Err(Failure { error: AdminError::Move(MoveError::Silent { .. }), effect: None }) = &outcome
+            && let Some(replace) = targets.clone().look().await.membership.replace_command()
+        {
+            (self.tell)(&targets.reader.word(&remedy!["one server needs no move: instead, ", replace]));
+        }
+        let pause = outcome?;
         if let Err(note) = origins.carry_to(&targets).await {
             (self.tell)(&note);
         }

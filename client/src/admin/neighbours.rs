@@ -59,6 +59,19 @@ impl Neighbours {
         })
     }
 
+    /// What to know after the member at this address was replaced.
+    pub(super) fn after_replacement(&self, old: &str) -> impl Iterator<Item = String> {
+        let named = self.names().map(|names| {
+            format!("these servers have other sets: {names}. Repeat this command for each that has {old} as a member")
+        });
+        named.into_iter().chain(self.repetition())
+    }
+
+    /// Asks to repeat a command for the sets that the search may have missed.
+    pub(super) fn repetition(&self) -> Option<String> {
+        self.doubt().map(|doubt| format!("{doubt}. Repeat this command for each that your clients use"))
+    }
+
     /// What to know before a move.
     pub(super) fn warning(&self) -> Option<String> {
         self.names().map(|names| {

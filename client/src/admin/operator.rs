@@ -39,6 +39,8 @@ pub enum Effect {
     Unsaved,
     /// Some servers may have left their set.
     Halfway,
+    /// Some members may have given up the one that is to be replaced.
+    Replacing,
     /// Its set was made, and has been replaced.
     Overtaken,
 }
@@ -62,6 +64,9 @@ impl Effect {
                  this command again. If another one ran at the same time, ask ",
                 Check::Doctor,
                 " first"
+            ],
+            Self::Replacing => remedy![
+                "The replacement is half done, so only the other members may vote: remove the cause, and run this command again"
             ],
             Self::Overtaken => {
                 remedy![

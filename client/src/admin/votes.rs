@@ -28,11 +28,17 @@ pub(super) async fn check_votes(
             }
             membership.handle_wall_clock(checkup.received, clock::wall_us());
             membership.handle_join(checkup.sent, checkup.received, id, JoinRequest::Look, reply.clone());
+        } else {
+            membership.handle_down(checkup.received, id);
         }
     }
     let unfinished = find_unfinished_move(&membership, builder).await;
     let mut findings: Vec<Finding> = find_unlisted(checkups, &membership).into_iter().collect();
     for (&id, checkup) in ids.iter().zip(checkups) {
+        if let Some(outdated) = membership.outdated_list().filter(|_| membership.is_removed(id)) {
+            findings.push(Finding::of(checkup, &outdated));
+            continue;
+        }
         let reply = match &checkup.reply {
             Ok(reply) => reply,
             Err(error) => {
@@ -117,6 +123,10 @@ fn find_unlisted(checkups: &[Checkup], membership: &Membership) -> Option<Findin
     // An endpoint that does not answer may be a member at another address.
     if members.len() <= checkups.len() {
         return None;
+    }
+    if let Some(Trouble { problem, remedy, .. }) = membership.outdated_list() {
+        let remedy = membership.reader().word(&remedy.unwrap_or_default());
+        return Some(Finding { endpoint: None, is_fault: false, finding: problem.to_string(), remedy });
     }
     let is_listed = |member: &&Member| {
         let is_it = |checkup: &Checkup| {

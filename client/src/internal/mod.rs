@@ -45,7 +45,10 @@ pub mod admin {
         members::{EndpointReport, members},
         moves::dissolve,
         pattern::NamePattern,
+        replacement::Replaced,
         revocation::{Revoked, revoke},
+        skips::Skip,
+        timestamp::timestamp,
     };
 }
 

@@ -54,6 +54,13 @@ pub enum Action {
         /// The longest TTL of the new set.
         ttl_ms: u32,
     },
+    /// Give one member's place to an empty server.
+    Replace {
+        /// The member's address.
+        old: Arc<str>,
+        /// The empty server's URL.
+        new: String,
+    },
     /// Repeat a move without the members at these addresses, which commas separate. Only if they are off for good.
     MoveWithout(Arc<str>),
     /// Make a set of the same endpoints with this longest TTL, in milliseconds.

@@ -147,6 +147,10 @@ impl Text<'_> {
                     gone.join(" and ")
                 )
             }
+            Action::Replace { old, new } => {
+                let words = format!("members replace {} {}", quoted(old), quoted(new));
+                format!("run {} (this ends no lease)", self.command(&words))
+            }
             Action::MoveWithout(members) if members.contains(',') => {
                 format!("add --gone {members}, but only once their old servers are off for good, or have lost their data")
             }

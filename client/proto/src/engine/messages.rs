@@ -327,7 +327,7 @@ pub enum Event {
     ClockFault(EndpointId),
     /// This machine's own clock stopped or jumped. All leases are over.
     OwnClockFault,
-    /// The set grants leases, but some listed endpoints are not its members. Somebody should know.
+    /// The set grants leases, but the list is not that of its members. Somebody should know.
     ListDiffers(Trouble),
     /// This client has found only empty endpoints, and has made a set of them.
     SetCreated {

@@ -50,6 +50,14 @@ pub struct Inventory {
     pub entries: Vec<Option<Entry>>,
 }
 
+impl Inventory {
+    /// For how long it has forgotten no record. Negative during a quarantine.
+    #[must_use]
+    pub const fn sure_ms(&self) -> i64 {
+        (self.now_us.cast_signed() - self.lost_us.cast_signed()).div_euclid(1_000)
+    }
+}
+
 /// What a set's members have of some jobs.
 #[derive(Clone, Copy, Debug)]
 pub struct Sources<'a> {
@@ -85,7 +93,7 @@ impl Sources<'_> {
         let window_ms = self.window_ms(start_at);
         let is_missing_for_sure = |inventory: &&Inventory| {
             inventory.entries.get(at).is_some_and(Option::is_none)
-                && inventory.now_us >= inventory.lost_us + window_ms * 1_000
+                && inventory.sure_ms() >= window_ms.cast_signed()
         };
         let missing = self.inventories.iter().filter(is_missing_for_sure).count();
         let entry = self.newest(at).filter(|_| missing <= self.members / 2)?;

@@ -7,8 +7,10 @@
 //! Servers may still have two more records of a job, `@tick` and `@open`, which earlier releases wrote. Neither forbids a start.
 //!
 //! * [`records`]: what a record tells. [`steps`]: what a caller reads and writes. [`carry`]: which records an operator's command copies.
+//! * [`doubt`]: which jobs will be skipped.
 
 pub mod carry;
+pub mod doubt;
 pub mod interval;
 pub mod records;
 pub mod steps;

@@ -309,8 +309,7 @@ fn if_gone(address: &str) -> Remedy {
         // Other slots would need a new URL.
         Some(_) => Action::ReassignLostSlots.into(),
         None => remedy![
-            "once it is off for good, start an empty server in its place, or see \"If an old server never answers again\" in \
-             docs/maintain.md"
+            "once it is off for good, replace it by an empty server, at any address (\"Replace a dead server\" in docs/maintain.md)"
         ],
     }
 }

@@ -34,6 +34,12 @@ impl Membership {
             .filter(|member| !(0..self.addresses.len()).any(|place| self.leads_to(place, set, member)))
     }
 
+    /// The endpoints that lead to no member of this set.
+    pub(super) fn outsiders<'a>(&'a self, set: &'a SetRecord) -> impl Iterator<Item = EndpointId> {
+        let is_member = |place: usize| set.members.iter().any(|member| self.leads_to(place, set, member));
+        self.quorum().ids().filter(move |endpoint| !is_member(endpoint.index()))
+    }
+
     /// Remembers an endpoint's record, and the members to which the list leads while that exists.
     pub(super) fn follow_records(&mut self, endpoint: EndpointId) {
         let mut sightings = std::mem::take(&mut self.sightings);
@@ -125,6 +131,9 @@ impl Membership {
         if let Some(trouble) = self.left_out_trouble().filter(|_| !self.has_rival()) {
             return Some(trouble);
         }
+        if self.quorum().ids().any(|endpoint| self.is_removed(endpoint)) {
+            return self.outdated_list();
+        }
         let (set, listed) = (self.set.as_ref()?, self.addresses.len());
         if self.has_rival() {
             let sets: Vec<String> =
@@ -152,7 +161,7 @@ impl Membership {
         } else {
             remedy![
                 "list only its members; or, to make the listed endpoints its members, ",
-                self.move_command()
+                self.replace_command().map_or_else(|| self.move_command(), Into::into)
             ]
         };
         Some(Trouble::new(problem, remedy))
@@ -181,7 +190,8 @@ impl Membership {
         let Some(mut trouble) = error.is_about_list().then(|| self.list_trouble()).flatten() else {
             return error.clone();
         };
-        if !self.has_rival() && !self.is_list_longer() && self.unfinished_move().is_none() {
+        let is_about_all = self.has_rival() || self.is_list_longer() || self.outdated_list().is_some();
+        if !is_about_all && self.unfinished_move().is_none() {
             // That problem names only the first such endpoint.
             trouble.problem = error.trouble().problem;
         }

@@ -10,6 +10,7 @@
 //! `succession`: decides by a [`roster`] which process votes as a member. [`page`], [`carrier`]: how a new one
 //! catches up. `lists`: whether the client's list fits its set. [`address`]: compares
 //! addresses. `remedies`: what to do about a problem. `ids`: random ids. [`directory`]: a set that lists other sets.
+//! [`replacement`]: an operator gives a member's place to another server. `outdated`: a list from before such a change.
 //! `known`, `sightings`: what is remembered of each endpoint, and of its records.
 //!
 //! # Rules
@@ -53,9 +54,11 @@ pub mod join;
 mod known;
 mod lists;
 mod move_error;
+mod outdated;
 pub mod page;
 mod places;
 mod remedies;
+pub mod replacement;
 pub mod roster;
 pub mod set_move;
 mod sightings;

@@ -170,7 +170,7 @@ impl Membership {
         self.replies().filter_map(|(place, reply)| Some((place, reply.record.as_ref()?)))
     }
 
-    fn url(&self, place: usize) -> String {
+    pub(super) fn url(&self, place: usize) -> String {
         self.reader.urls.get(place).map_or(&*self.addresses[place], String::as_str).to_owned()
     }
 
@@ -182,7 +182,17 @@ impl Membership {
         if let Some((place, _)) = self.replies().find(is_member) {
             return self.url(place);
         }
+        self.url_like(&member.address, place)
+    }
+
+    /// The URL of the server at this address, if it is reached like this endpoint.
+    #[must_use]
+    pub fn url_at(&self, address: &str, like: EndpointId) -> String {
+        self.url_like(address, like.index())
+    }
+
+    fn url_like(&self, address: &str, place: usize) -> String {
         let in_url = |address: &str| address.replace(SLOT, "slot=").replace(SERVICE, "sentinelServiceName=");
-        self.url(place).replacen(&in_url(&self.addresses[place]), &in_url(&member.address), 1)
+        self.url(place).replacen(&in_url(&self.addresses[place]), &in_url(address), 1)
     }
 }

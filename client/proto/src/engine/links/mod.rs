@@ -45,6 +45,7 @@ use crate::membership::directory::SetList;
 use crate::membership::join::{JoinReply, SetRecord};
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
 use crate::time::Moment;
+use crate::trouble::Trouble;
 use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Operation, Reply, Request};
 use crate::wire::{BATCH_LEN_MAX, BatchReply};
@@ -57,6 +58,8 @@ pub(super) struct Links {
     dials: Dials,
     roll_call: RollCall,
     errands: Errands,
+    /// What was last reported about the list.
+    list_trouble: Option<Trouble>,
     /// The endpoints that were responsive at the last check.
     were_responsive: EndpointSet,
     ttl_ms_max: u32,
@@ -254,6 +257,7 @@ impl Links {
                 request_timeout_ms: params.request_timeout_ms,
             },
             roll_call: RollCall::new(params.connect_timeout_ms),
+            list_trouble: None,
             errands: Errands::default(),
             were_responsive: EndpointSet::EMPTY,
             ttl_ms_max: params.ttl_ms_max,
@@ -410,9 +414,13 @@ impl Links {
         self.dials.settle(now, &self.links);
     }
 
-    fn publish_list(&self, finding: Option<Finding>, events: &mut Events) {
-        if finding == Some(Finding::Trusted) && self.common.membership.is_list_longer() {
-            events.extend(self.common.membership.list_trouble().map(Event::ListDiffers));
+    fn publish_list(&mut self, finding: Option<Finding>, events: &mut Events) {
+        let membership = &self.common.membership;
+        let is_longer = finding == Some(Finding::Trusted) && membership.is_list_longer();
+        let trouble = if is_longer { membership.list_trouble() } else { membership.outdated_list() };
+        if trouble.is_some() && trouble != self.list_trouble {
+            self.list_trouble.clone_from(&trouble);
+            events.extend(trouble.map(Event::ListDiffers));
         }
     }
 

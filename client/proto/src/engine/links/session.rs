@@ -124,17 +124,20 @@ impl Session {
 
     /// The endpoint's state, to show to people.
     pub(super) fn state(&self, membership: &Membership) -> SessionState {
+        let unreachable = |trouble: &Trouble| {
+            SessionState::Unreachable(membership.explain_silence(self.endpoint, trouble.clone()))
+        };
         // A server that closed the connection is probably fine. One that was silent is not, even while the client
         // makes a new connection.
         let counts = |trouble: &&Trouble| {
             self.is_up() || !self.is_down() && matches!(trouble.kind, Kind::Unanswered | Kind::Slow)
         };
         if let Some(trouble) = self.unanswered.as_ref().filter(|_| self.failure.is_none()).filter(counts) {
-            return SessionState::Unreachable(trouble.clone());
+            return unreachable(trouble);
         }
         match (&self.failure, &self.connection, &self.next_step) {
             (Some((state, _)), ..) => state.clone(),
-            (None, Connection::Down(trouble), _) => SessionState::Unreachable(trouble.clone()),
+            (None, Connection::Down(trouble), _) => unreachable(trouble),
             (None, _, NextStep::Blocked(_, MembershipError::Unknown)) => SessionState::Connecting,
             (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(membership.explain(error)),
             // It is only being asked again.
