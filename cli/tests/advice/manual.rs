@@ -32,6 +32,18 @@ pub(crate) fn an_empty_server_replaces_a_member() -> Verdict {
     restart_in_turn(lasting(), Data::Discard, 1)
 }
 
+pub(crate) fn a_server_at_another_address_replaces_a_member() -> Verdict {
+    let (mut servers, scene) = three(lasting());
+    servers.server(2).kill().unwrap();
+    let ([first, second, dead], spare) = (servers.servers(), start(lasting()));
+    let ports = [first, second, dead, &spare].map(Server::port);
+    scene.keeping_jobs(|scene| {
+        scene.follow(PAGE, "## Give a member another address", &ports, &[]);
+        assert!(scene.is_held(), "the recipe has ended the lease");
+        [first, second, &spare].map(Server::url).join(",")
+    })
+}
+
 pub(crate) fn a_set_moves() -> Verdict {
     let (servers, scene) = three(lasting());
     let ([first, second, third], fourth) = (servers.servers(), start(lasting()));

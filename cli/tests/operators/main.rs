@@ -15,6 +15,7 @@ mod members;
 mod names;
 mod namespaces;
 mod neighbours;
+mod new_addresses;
 mod patch_day;
 mod promotions;
 mod remedies;
@@ -27,6 +28,8 @@ mod sets;
 mod spares;
 #[path = "../support/mod.rs"]
 mod support;
+#[cfg(target_os = "linux")]
+mod unattended;
 mod unfinished;
 #[cfg(unix)]
 mod users;
