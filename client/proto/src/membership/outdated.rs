@@ -42,7 +42,7 @@ impl Membership {
             format!("this list is outdated: the members are now {}{without}", addresses(&set.members));
 
         let urls = self.urls_of(set);
-        let mut advice = format!("give every client the list {}", quoted(&join_urls(&urls)));
+        let mut advice = format!("give every client the new list, {}", quoted(&join_urls(&urls)));
         if !lacking.is_empty() && !set.is_in_cluster() {
             let added = set.members.iter().zip(&urls).filter(|(member, _)| lacking.contains(member));
             let added = Vec::from_iter(added.map(|(_, url)| url.as_str())).join(" and ");

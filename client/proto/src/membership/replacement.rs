@@ -10,7 +10,6 @@ use super::{Membership, MembershipError, addresses, is_in};
 use crate::advice::{Action, Check, Remedy};
 use crate::quorum::EndpointId;
 use crate::remedy;
-use crate::server::library::LIBRARY_VERSION;
 use crate::trouble::{Kind, Trouble};
 
 const MOVE: &str =
@@ -63,6 +62,15 @@ fn silence(address: &str, problem: impl Into<Arc<str>>, advice: &str) -> Refusal
     Refusal { address: address.into(), trouble: Trouble::new(problem, advice).of_kind(Kind::Unanswered) }
 }
 
+fn not_empty(address: &str, record: &SetRecord) -> Refusal {
+    let problem = format!("it is not empty: it has data of the set of {}", addresses(&record.members));
+    refusal(
+        address,
+        problem,
+        remedy!["name an empty server. Or, only if no client uses this one, ", Action::Retire],
+    )
+}
+
 impl Membership {
     /// Plans to give the place of the member at the address `old` to this endpoint.
     ///
@@ -70,6 +78,13 @@ impl Membership {
     /// If the set cannot have a member replaced, another member is missing, or the new server is not empty or not fit.
     pub fn plan_replacement(&self, old: &str, new: EndpointId) -> Result<Replacement, Refusal> {
         let address = &self.addresses[new.index()];
+        // First, because a set of its own could pass for the one that is meant.
+        if let Some(own) = self.reply(new).and_then(|reply| reply.record.as_ref())
+            && self.records().any(|(_, other)| other.set != own.set)
+            && self.records().all(|(place, other)| place == new.index() || other.set != own.set)
+        {
+            return Err(not_empty(address, own));
+        }
         let Some(set) = &self.set else {
             let advice = remedy![
                 "list the set's present servers in --endpoints; ",
@@ -90,7 +105,7 @@ impl Membership {
             let problem = "its set has only one member, so no other can pass the leases on";
             return Err(refusal(old, problem, MOVE));
         }
-        if let Some(trouble) = self.list_trouble().filter(|_| self.has_rival()) {
+        if let Some(trouble) = self.has_rival().then(|| self.list_trouble()).flatten() {
             return Err(Refusal { address: old.into(), trouble });
         }
         let at = |address: &str| self.members_at(address, set).next();
@@ -158,11 +173,7 @@ impl Membership {
             return Err(silence(address, "the new server does not answer", "start it, or correct its URL"));
         };
         if let Some(record) = reply.record.as_ref().filter(|_| !has_place(reply)) {
-            let problem =
-                format!("it is not empty: it has data of the set of {}", addresses(&record.members));
-            let advice =
-                remedy!["name an empty server. Or, only if no client uses this one, ", Action::Retire];
-            return Err(refusal(address, problem, advice));
+            return Err(not_empty(address, record));
         }
         if !reply.is_named {
             return Err(Refusal {
@@ -176,11 +187,8 @@ impl Membership {
     /// Checks that an endpoint which has answered can take part.
     fn check_fitness(&self, endpoint: EndpointId) -> Result<(), Refusal> {
         let trouble = self.reply(endpoint).and_then(|reply| {
-            let is_old = reply.library_version < LIBRARY_VERSION;
-            let old =
-                || Trouble::new("its function library is too old for a replacement", Action::UpgradeLibrary);
             let clock = || self.clock_error(endpoint).map(|error| error.trouble());
-            self.obstacle(endpoint, reply).or_else(clock).or_else(|| is_old.then(old))
+            self.obstacle(endpoint, reply).or_else(clock)
         });
         let address = Arc::clone(&self.addresses[endpoint.index()]);
         trouble.map_or(Ok(()), |trouble| Err(Refusal { address, trouble }))
