@@ -3,10 +3,10 @@
 use std::fs::File;
 use std::io::Write as _;
 
-use leasehold_test_servers::{Data, RedisServers, Server, wait_until};
+use leasehold_test_servers::{Data, Server, wait_until};
 
 use crate::printed::{assert_spared, lasting, options, share, start, three};
-use crate::scene::{NEW, ROOT, Scene, Verdict, command};
+use crate::scene::{NEW, Scene, Verdict, command};
 use crate::support::Told as _;
 
 fn end_with_lease(mut scene: Scene) -> Verdict {
@@ -23,18 +23,18 @@ fn keep_library(server: &Server) {
 }
 
 pub(crate) fn an_old_library_is_upgraded() -> Verdict {
-    let servers = RedisServers::start_with(options()).unwrap();
-    let library =
-        std::fs::read_to_string(format!("{ROOT}/verify/released/20041aed/data/library.lua")).unwrap();
-    for server in servers.servers() {
-        server.command(&["FUNCTION", "LOAD", &library]).unwrap();
-        keep_library(server);
-    }
-    let urls = servers.urls().join(",");
-    let mut scene = Scene::begin(&urls, NEW);
+    let (servers, mut scene) = three(options());
+    let (urls, server) = (scene.urls.clone(), &servers.servers()[0]);
+    // No client of this version votes with that library, so the other two keep the lease.
+    servers.servers().iter().for_each(keep_library);
+    let (port, library) = (server.port(), "verify/released/20041aed/data/library.lua");
+    scene.shell(
+        &format!("redis-cli -p {port} --user admin --pass secret -x FUNCTION LOAD REPLACE <{library}"),
+        &[],
+    );
     let told = scene.ask("doctor", &urls);
     assert!(told.contains("as the Redis user admin") && !told.contains("leasehold.lua"), "{told}");
-    let mut doctor = command("doctor", &urls);
+    let mut doctor = command("doctor --wait", &urls);
     let told = doctor.envs([("LEASEHOLD_USER", "admin"), ("LEASEHOLD_PASSWORD", "secret")]).output().unwrap();
     assert!(told.status.success() && !scene.ask("doctor", &urls).contains("function library"), "{told:?}");
     end_with_lease(scene)

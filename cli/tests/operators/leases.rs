@@ -94,6 +94,8 @@ fn the_doctor_finds_five_things_that_are_wrong_at_once() {
         (port(&servers.servers()[0]), "refused", "start the server"),
         (port(&servers.servers()[1]), "NOREPLICAS", "min-replicas-to-write"),
         (port(&servers.servers()[2]), "it restarted", "wait"),
+        // No majority is left that could accept it.
+        (port(&servers.servers()[2]), "it is a new process", "let this client reach"),
         (port(&others.servers()[0]), "NOAUTH", "redis://USER:PASSWORD@HOST:PORT"),
         (port(&others.servers()[1]), "% full", "CONFIG SET maxmemory"),
     ];
@@ -130,6 +132,9 @@ fn the_doctor_waits_until_all_endpoints_vote() {
     let shell = Shell::new(servers.urls().join(","));
     shell.ok("members new --max-ttl 1");
     servers.servers()[0].ask("FUNCTION FLUSH").unwrap();
+    shell.ok("doctor").has("all endpoints vote");
+    // Two servers cannot copy from each other what both have forgotten.
+    servers.servers()[..2].iter().for_each(|server| drop(server.ask("FUNCTION FLUSH").unwrap()));
     shell.fails("doctor").has("it restarted");
     shell.ok("doctor --wait").has("all endpoints vote");
 }
@@ -206,14 +211,15 @@ fn one_server_behind_two_addresses_is_found() {
 
 /// No other client is running, so the command itself must give the endpoint its place back.
 #[test]
-fn a_server_that_comes_back_empty_is_waited_for() {
+fn a_server_that_comes_back_empty_is_waited_for_if_it_cannot_catch_up() {
     let mut servers = RedisServers::start().unwrap();
     let urls = servers.urls().join(",");
-    assert!(leasehold(&["members", "new", "--max-ttl", "1"], &urls).status.success());
+    assert!(leasehold(&["members", "new", "--max-ttl", "10"], &urls).status.success());
     servers.server(0).restart(Data::Discard).unwrap();
+    servers.servers()[1].ask("FUNCTION FLUSH").unwrap();
     let report = text(&leasehold(&["doctor"], &urls));
     assert!(report.contains("wait") && !report.contains("forget"), "{report}");
-    assert!(report.ends_with("1 problem\n"), "{report}");
+    assert!(report.contains("it lost its data") && report.ends_with("2 problems\n"), "{report}");
     let later = leasehold(&["doctor", "--wait"], &urls);
     assert!(later.status.success() && text(&later).contains("waiting for 127.0.0.1:"), "{}", text(&later));
     let shown = text(&leasehold(&["members", "show"], &urls));

@@ -109,10 +109,16 @@ fn the_list_may_be_incomplete_until_the_lock_keys_of_library_16_have_expired() {
     let (shell, library) =
         (Shell::new(server.url()), include_str!("../../../verify/released/20041aed/data/library.lua"));
     server.command(&["FUNCTION", "LOAD", library]).unwrap();
-    server.ask("ACL SETUSER default -function|load").unwrap();
-    shell.ok("members new");
+    // This version makes no set with that library.
+    server.ask("FCALL lh_new 0").unwrap();
+    let record = server.ask("GET lh:member").unwrap();
+    let id = record.split(' ').find_map(|field| field.strip_prefix("id=")).unwrap();
+    for request in
+        [format!("accept {id} {id} 30000 {id}@127.0.0.1:{} -", server.port()), format!("start {id} 0")]
+    {
+        server.ask(&format!("FCALL lh_join 0 lh@0 {request}")).unwrap();
+    }
     lock(&server, "job", HOLDER, 7);
-    server.ask("ACL SETUSER default +function|load").unwrap();
     shell.ok("doctor").lacks("function library");
 
     shell.ok("status").has("no lease was found, but there may be some").has("try again 32 s later");

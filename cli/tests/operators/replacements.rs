@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::Client;
-use leasehold_test_servers::{Proxy, RedisServers, ServerOptions};
+use leasehold_test_servers::{Proxy, RedisServers, ServerOptions, wait_until};
 
 use crate::lists::{advised, fail, run, succeed};
 
@@ -101,23 +101,25 @@ fn one_empty_server_is_restored_and_so_are_two_if_clients_create_sets() {
     for (places, setting) in [(&[2][..], ""), (&[1, 2], "--auto-create on")] {
         let set = Named::start();
         set.repoint(places);
-        fail(&format!("doctor {setting}"), &set.urls);
+        // Only one can catch up.
+        assert_eq!(run(&format!("doctor {setting}"), &set.urls).0, places.len() == 1);
         assert_eq!(set.count("started=1"), places.len());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn doctor_says_that_the_old_server_may_still_run() {
+async fn a_client_that_still_reaches_the_old_server_is_told_that_it_was_given_up() {
     let set = Named::start();
     let patience = Duration::from_secs(10);
     let builder = Client::builder().endpoints(set.urls.split(',')).connect_timeout(patience);
     let client = builder.request_timeout(patience).connect().await.unwrap();
-    let _lease = client.lease("job").wait(patience).acquire().await.unwrap();
+    let lease = client.lease("job").wait(patience).acquire().await.unwrap();
     succeed("doctor --wait", &set.urls);
     set.repoint(&[2]);
-    // The connected client objects at some point, which changes what the other members report.
-    for _ in 0..3 {
-        let told = fail("doctor", &set.urls);
-        assert!(told.contains("the old server may still run") && !told.contains("look at its log"), "{told}");
-    }
+    succeed("doctor --wait 20s", &set.urls);
+    assert!(set.new.servers()[2].says("FCALL lh_ready 0", "ready"));
+    let state = || client.endpoints()[2].state.to_string();
+    wait_until("the old server is barred", || state().contains("have given this server up")).unwrap();
+    assert!(lease.is_valid());
+    assert!(succeed("status job", &set.urls).contains("3 of 3 endpoints"));
 }

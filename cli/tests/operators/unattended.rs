@@ -9,7 +9,7 @@ use crate::support::{Shell, Told as _};
 
 const DROP_IN: &str = include_str!("../../../deploy/redis-catch-up.conf");
 const DAILY: &str = "run payout --min-interval 1d --ttl 2s --wait 1m -- true";
-const OFTEN: &str = "run poll --min-interval 1s --ttl 2s --wait 1m -- true";
+const OFTEN: &str = "run poll --min-interval 1s --on-unknown run --ttl 2s --wait 1m -- true";
 
 /// The drop-in's command, which must be allowed to fail.
 fn after_start(urls: &str) -> Command {
@@ -95,7 +95,7 @@ fn a_job_that_will_be_skipped_is_named_beforehand_with_the_end_of_that() {
     assert!(jiff::Timestamp::now().duration_since(from).as_secs().abs() < 60, "{shown}");
 
     // A job that has started since is not due before the doubt has ended.
-    shell.ok(&OFTEN.replace(" -- ", " --on-unknown run -- "));
+    shell.ok(OFTEN);
     shell.ok("status poll").lacks("skipped");
     shell.ok("doctor").has("\"payout\"").lacks("\"poll\"");
 }
