@@ -178,6 +178,7 @@ fn a_refusal_names_the_way_out_and_changes_nothing() {
     refuse(&site.replace(2, 4)).has("it is not empty").has("Retire a server");
     site.shell(&[4]).fails(&site.replace(4, 3)).has("only one member").has("move the set");
 
+    site.0[1].ask("SAVE").unwrap();
     site.0[1].ask("ACL SETUSER default -bgsave").unwrap();
     refuse(&site.replace(2, 3)).has(&site.address(1)).has("BGSAVE");
     site.0[1].kill().unwrap();

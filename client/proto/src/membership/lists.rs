@@ -24,8 +24,9 @@ impl Membership {
     /// Whether an endpoint is this member, by its address or by its answer.
     fn leads_to(&self, place: usize, set: &SetRecord, member: &Member) -> bool {
         let reply = self.endpoints[place].reply.as_ref();
-        reply.is_some_and(|reply| reply.id == member.id && is_in(reply, set.set))
-            || self.is_address_of(&self.addresses[place], member)
+        reply.is_some_and(|reply| {
+            reply.id == member.id && is_in(reply, set.set) && self.is_current(reply, member)
+        }) || self.is_address_of(&self.addresses[place], member)
     }
 
     pub(super) fn unlisted<'a>(&self, set: &'a SetRecord) -> impl Iterator<Item = &'a Member> {

@@ -15,13 +15,17 @@ impl Membership {
     pub(super) fn is_address_of(&self, address: &str, member: &Member) -> bool {
         let reached =
             |peer: &Peer| peer.id == member.id && peer.addresses.iter().any(|known| is_same(known, address));
-        // The addresses that a replaced server had lead to no member.
+        is_same(address, &member.address)
+            || self
+                .replies()
+                .any(|(_, reply)| reply.peers.iter().any(reached) && self.is_current(reply, member))
+    }
+
+    /// Whether a reply knows of this member's latest replacement. The data and the addresses of a replaced server lead to no member.
+    pub(super) fn is_current(&self, reply: &JoinReply, member: &Member) -> bool {
         let generation =
             |record: Option<&SetRecord>| record.map_or(0, |record| record.generation_of(member.id));
-        let is_current =
-            |reply: &JoinReply| generation(reply.record.as_ref()) >= generation(self.set.as_ref());
-        is_same(address, &member.address)
-            || self.replies().any(|(_, reply)| reply.peers.iter().any(reached) && is_current(reply))
+        generation(reply.record.as_ref()) >= generation(self.set.as_ref())
     }
 
     /// The member at this address. If several were reached there, for example at each machine's own `localhost`, only

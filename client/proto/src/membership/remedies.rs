@@ -177,7 +177,8 @@ impl Membership {
     /// A member's URL. If it is not listed, it is probably reached like the endpoint at `place`.
     fn url_of(&self, member: &Member, place: usize) -> String {
         let is_member = |(place, reply): &(usize, &JoinReply)| {
-            reply.id == member.id || address::is_same(&self.addresses[*place], &member.address)
+            reply.id == member.id && self.is_current(reply, member)
+                || address::is_same(&self.addresses[*place], &member.address)
         };
         if let Some((place, _)) = self.replies().find(is_member) {
             return self.url(place);
