@@ -19,7 +19,8 @@ impl Membership {
         (has_changed && self.listed_in.is_none() && !self.has_rival()).then_some(set)
     }
 
-    /// Whether an endpoint has answered or failed. Until then, it may be a member under another name.
+    /// Whether an endpoint has answered or failed. Until then, it may be a member under another name. An ordinary set knows
+    /// those names, so that even a short job can warn while a dead machine is silent.
     fn is_heard(&self, endpoint: EndpointId) -> bool {
         self.reply(endpoint).is_some() || self.known(endpoint).is_down
     }
@@ -32,7 +33,7 @@ impl Membership {
         let lacking = Vec::from_iter(self.unlisted(set));
         let is_new = |member: &&Member| set.generation_of(member.id) > 0;
         if outsiders.is_empty() && !lacking.iter().any(is_new)
-            || !outsiders.iter().all(|&one| self.is_heard(one))
+            || set.failovers && !outsiders.iter().all(|&one| self.is_heard(one))
         {
             return None;
         }
