@@ -5,17 +5,21 @@ use std::time::Duration;
 use leasehold_test_servers::{ClusterShape, RedisCluster, Server, ServerOptions, wait_until};
 
 use crate::printed::raise_ttl;
-use crate::scene::{NEW, Scene, Verdict};
+use crate::scene::{CREATE, NEW, Scene, Verdict};
 
 /// The primaries of the URL's members, and those that get their slots.
 const MEMBERS: [usize; 3] = [2, 4, 6];
 const HEIRS: [usize; 3] = [0, 1, 3];
 
 fn begin(sets: usize, slots: &str) -> (RedisCluster, Scene) {
+    begin_by(NEW, sets, slots)
+}
+
+fn begin_by(creation: &str, sets: usize, slots: &str) -> (RedisCluster, Scene) {
     let shape =
         ClusterShape { primaries: 7, has_replicas: false, spares: 0, node_timeout: Duration::from_secs(15) };
     let cluster = RedisCluster::start(shape, &ServerOptions::default()).unwrap();
-    let scene = Scene::begin(&(cluster.url() + slots), &format!("{NEW} --sets {sets}"));
+    let scene = Scene::begin(&(cluster.url() + slots), &format!("{creation} --sets {sets}"));
     (cluster, scene)
 }
 
@@ -83,7 +87,8 @@ pub(crate) fn the_directory_moves_to_other_slots() -> Verdict {
 }
 
 pub(crate) fn the_directory_forgets_its_list() -> Verdict {
-    let (cluster, mut scene) = begin(2, "");
+    // Clients that may create a set could do so before the operator.
+    let (cluster, mut scene) = begin_by(CREATE, 2, "");
     let told = scene.ask("members forget", &cluster.url());
     let refusal = scene.ask("members new --sets 2 --max-ttl 10", &cluster.url());
     // The reason depends on whether the holder has been there first.
