@@ -66,6 +66,7 @@ pub(super) struct Succession {
 impl Membership {
     /// Draws conclusions after an endpoint's reply has arrived, or was forgotten.
     pub(super) fn follow_succession(&mut self, now: Moment, endpoint: EndpointId) {
+        self.forget_replaced();
         let Some(record) = &self.set else { return };
         let group = self.largest_group(record);
         let progress = self.progress(&self.succession.progress, now, record, &group);

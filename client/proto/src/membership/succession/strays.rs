@@ -71,6 +71,17 @@ impl Membership {
         has_copy.then_some(JoinRequest::Leave { process })
     }
 
+    /// Forgets the last reply of a replaced server that is down. It cannot be told to leave, and would keep its place for ever.
+    pub(super) fn forget_replaced(&mut self) {
+        let Some(present) = &self.set else { return };
+        for known in self.endpoints.iter_mut().filter(|known| known.is_down) {
+            known.reply.take_if(|reply| {
+                let own = reply.record.as_ref().filter(|own| own.set == present.set);
+                own.is_some_and(|own| own.generation_of(reply.id) < present.generation_of(reply.id))
+            });
+        }
+    }
+
     /// Detects a record that has missed the replacement of a member. The replaced member itself leaves at that news.
     pub(in crate::membership) fn missed_replacement(&self, reply: &JoinReply) -> Option<JoinRequest> {
         let (present, own) = (self.set.as_ref()?, reply.record.as_ref().filter(|_| reply.voter.is_some())?);
