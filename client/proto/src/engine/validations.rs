@@ -13,11 +13,14 @@ use crate::fence::OwnerId;
 use crate::name::{LeaseName, marked};
 use crate::time::Moment;
 use crate::validation::{Question, Validation};
+use crate::wire::operation::Reply;
 
 /// The undecided questions, each with its timer.
 #[derive(Debug, Default)]
 pub(super) struct Validations {
     pending: BTreeMap<QuestionId, (Validation, Option<Moment>)>,
+    /// The questions about jobs that may still be repeated.
+    repeatable: BTreeMap<QuestionId, (Subject, Question)>,
     /// It gets the outcomes of its own questions.
     pub(super) directory: Directory,
 }
@@ -51,13 +54,11 @@ impl Validations {
     ) {
         let owner = OwnerId::of(cx.params.client, cx.stamps.next_random());
         let timeout_ms = cx.params.request_timeout_ms;
-        self.ask(
-            cx,
-            Lane::Acquisition,
-            &Subject { name, owner, ttl_ms: timeout_ms, timeout_ms },
-            id,
-            question,
-        );
+        let subject = Subject { name, owner, ttl_ms: timeout_ms, timeout_ms };
+        self.ask(cx, Lane::Acquisition, &subject, id, question);
+        if matches!(question, Question::MayStart { .. } | Question::Doubts { .. }) && self.contains(id) {
+            self.repeatable.insert(id, (subject, question));
+        }
     }
 
     pub(super) fn ask_whether_voting(&mut self, cx: &mut Context, id: QuestionId) {
@@ -97,13 +98,18 @@ impl Validations {
             machine.shorten(cx.now.plus_ns(cx.timing.answer_time_ns(cx.links.distances().latency())));
         }
         cx.timers.set(Timer::Validation(id), timer, machine.poll_timeout());
-        let outcome = match machine.outcome() {
-            None => return,
-            Some(true) => Ok(()),
-            Some(false) => {
-                let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
-                Err(cx.links.explain(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
-            }
+        let Some(is_yes) = machine.outcome() else { return };
+        let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
+        if let Some((subject, question)) = self.repeatable.remove(&id)
+            && !is_yes
+            && is_spoiled(replies)
+        {
+            return self.ask(cx, Lane::Acquisition, &subject, id, question);
+        }
+        let outcome = if is_yes {
+            Ok(())
+        } else {
+            Err(cx.links.explain(ReplyTo::Validation(id), replies, Moment::default(), is_timed_out))
         };
         match id {
             QuestionId::Caller(validation) => cx.events.push_back(Event::Validated { validation, outcome }),
@@ -111,6 +117,13 @@ impl Validations {
         }
         self.pending.remove(&id);
     }
+}
+
+/// Whether a change of the roster has cost a reply. The new process's doubt would then decide, and skip the job. No reply may
+/// still be on its way, because it would count for the repeated question.
+fn is_spoiled(replies: &[Option<Reply>]) -> bool {
+    replies.contains(&Some(Reply::Contradicted))
+        && !replies.iter().any(|reply| matches!(reply, None | Some(Reply::Unknown(_))))
 }
 
 #[cfg(test)]
