@@ -90,3 +90,5 @@ mod tokens;
 mod votes;
 mod waiters;
 mod write;
+
+pub(crate) use locks::SEALED;

@@ -14,6 +14,7 @@ use crate::engine::timing;
 use crate::fence::OwnerId;
 use crate::name::LeaseName;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
+use crate::server::SEALED;
 use crate::time::{Moment, NS_PER_MS};
 use crate::wire::operation::Reply;
 
@@ -434,6 +435,7 @@ impl Caller {
             cx.links.explain(ReplyTo::Attempt(id), machine.replies(), asked, machine.is_timed_out())
         };
         let raced_reconnect = lacks_quorum && cx.links.raced_reconnect(now, asked, &replies);
+        let raced_roster = lacks_quorum && replies.iter().flatten().any(is_from_before_roster);
         let refusal = if lacks_quorum && was_too_busy(cx.links.quorum(), &replies) {
             Refusal::Overloaded
         } else {
@@ -444,7 +446,7 @@ impl Caller {
         }
         // Replies may be late only because this process was paused.
         let was_paused = lacks_quorum && asked < cx.timing.resumed_at();
-        if was_paused || raced_reconnect && !std::mem::replace(&mut self.has_repeated, true) {
+        if was_paused || raced_roster || raced_reconnect && !std::mem::replace(&mut self.has_repeated, true) {
             // The failed attempt's release is queued already, and no acquisition overtakes it.
             self.ask(cx, common);
         } else if self.deadline() <= now || !is_worth_waiting(failure) {
@@ -458,6 +460,11 @@ impl Caller {
         common.attempts.forget_if_over(id);
         None
     }
+}
+
+/// Whether a vote was lost only because the roster changed during the attempt. The next attempt has the new roster.
+fn is_from_before_roster(reply: &Reply) -> bool {
+    *reply == Reply::Contradicted || matches!(reply, Reply::Refused(reason) if **reason == *SEALED)
 }
 
 /// Whether there is no majority only because this client has not sent its requests. If an endpoint did not answer, or
