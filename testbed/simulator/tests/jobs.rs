@@ -31,32 +31,56 @@ fn breaks(plan: &JobPlan, mutation: Option<JobMutation>, rule: JobRule) -> bool 
 
 #[test]
 fn a_job_starts_unless_it_has_started_within_its_interval() {
-    let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw);
+    let (seeds, JobOutcome { starts, refusals, unknown, .. }) = pass(JobPlan::draw);
+    assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10);
+}
+
+#[test]
+fn a_job_keeps_its_interval_if_no_process_catches_up() {
+    let (seeds, JobOutcome { starts, refusals, unknown, copies, .. }) = pass(JobPlan::draw_without_pages);
     assert!(starts > 5 * seeds && refusals > 5 * seeds && unknown > seeds / 10 && copies > seeds / 10);
+}
+
+#[test]
+fn a_patch_night_repeats_and_skips_no_job() {
+    let (seeds, JobOutcome { starts, refusals, .. }) = pass(JobPlan::draw_patch_nights);
+    assert!(starts > 5 * seeds && refusals > 5 * seeds);
 }
 
 /// Two callers die while they record a start, each on another server. The next one has a shorter interval.
 #[test]
 fn two_unconfirmed_starts_do_not_look_like_a_confirmed_one() {
-    assert_eq!(simulate(&JobPlan::draw(5_488), None).violations, []);
+    assert_eq!(simulate(&JobPlan::draw_without_pages(5_488), None).violations, []);
 }
 
 #[test]
 fn each_broken_rule_is_found() {
     for &mutation in <JobMutation as strum::VariantArray>::VARIANTS {
         let rule = match mutation {
-            JobMutation::AlwaysInDoubt | JobMutation::NotCarried => JobRule::Forgotten,
+            JobMutation::AlwaysInDoubt | JobMutation::NotCarried | JobMutation::NoPages => JobRule::Forgotten,
             JobMutation::NotSpread => JobRule::NotSpread,
             JobMutation::SpreadUnconfirmed | JobMutation::CarriedUnconfirmed => JobRule::Unconfirmed,
             JobMutation::CarriedTooLong => JobRule::Prolonged,
             JobMutation::OneRecordSuffices
             | JobMutation::IntervalCut
             | JobMutation::ConnectingIgnored
+            | JobMutation::StartsNotPassedOn
+            | JobMutation::DoubtNotPassedOn
             | JobMutation::DoubtCut => JobRule::TooSoon,
             JobMutation::RefusalMovesStart | JobMutation::AgeIgnored => JobRule::Refused,
         };
-        let seed = (0..5 * SEEDS).find(|&seed| breaks(&JobPlan::draw(seed), Some(mutation), rule));
+        let draw = match mutation {
+            JobMutation::StartsNotPassedOn | JobMutation::DoubtNotPassedOn | JobMutation::NoPages => {
+                JobPlan::draw_patch_nights
+            }
+            // Catching up would leave nothing for `doctor` to copy.
+            JobMutation::NotCarried | JobMutation::CarriedUnconfirmed | JobMutation::CarriedTooLong => {
+                JobPlan::draw_without_pages
+            }
+            _ => JobPlan::draw,
+        };
+        let seed = (0..5 * SEEDS).find(|&seed| breaks(&draw(seed), Some(mutation), rule));
         println!("{mutation:?}: seed {seed:?}");
-        assert!(seed.is_some(), "{mutation:?} is not found");
+        assert!(seed.is_some_and(|seed| !breaks(&draw(seed), None, rule)), "{mutation:?} is not found");
     }
 }

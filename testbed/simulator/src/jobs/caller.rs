@@ -12,11 +12,13 @@ use super::JobMutation;
 use super::checker::JobRule;
 use super::intervals::Asked;
 use super::plan::PlannedCall;
-use super::world::{Event, Message, SERVERS, World};
+use super::world::{Event, Message, SERVERS, TTL_MS_MAX, World};
 use crate::time::At;
 
 const WAIT_MS: u64 = 60_000;
 const RETRY_MS: u64 = 500;
+/// The pause before a start is sent again, as in the client.
+const RECORD_RETRY_MS: u64 = 100;
 /// The validations of one read: the last start, and the doubts. Their ids follow each other.
 const QUESTIONS: u64 = 2;
 
@@ -28,6 +30,9 @@ pub(super) struct Caller {
     machine: IntervalStart,
     lease: Option<LeaseId>,
     token: FencingToken,
+    /// The first deadline of its lease. Until then, it repeats a start that is not confirmed.
+    deadline: Moment,
+    start_ttl_ms: u32,
     /// The id of the current read's first validation, how many are missing, and the answers so far.
     first_question: u64,
     awaited: u64,
@@ -46,6 +51,8 @@ impl World<'_> {
             machine,
             lease: None,
             token: FencingToken::new(0),
+            deadline: Moment::default(),
+            start_ttl_ms: 0,
             first_question: 0,
             awaited: 0,
             reading,
@@ -98,22 +105,17 @@ impl World<'_> {
 
     fn step(&mut self, process: u64) {
         let Some(caller) = self.caller(process) else { return };
-        let (planned, lease) = (caller.planned, caller.lease);
+        let planned = caller.planned;
         match caller.machine.poll_step() {
             None => {}
             Some(Step::Read(query)) => self.read(process, query),
             Some(Step::Record { ttl_ms }) => {
+                caller.start_ttl_ms = ttl_ms;
                 if self.is_mutated(JobMutation::SpreadUnconfirmed) {
                     let write = Write { text: String::new(), ttl_ms: ttl_ms.into(), endpoint: None };
                     self.write(process, write);
                 }
-                if let Some(call) = self.asked(process) {
-                    self.checker.intervals.sends_start(self.now, call, ttl_ms);
-                }
-                let id = ValidationId(self.next_serial());
-                lease
-                    .into_iter()
-                    .for_each(|lease| self.command(process, Command::RecordStart(lease, id, ttl_ms)));
+                self.record_start(process);
             }
             Some(Step::Write(write)) => {
                 if !self.is_mutated(JobMutation::NotSpread) {
@@ -123,6 +125,14 @@ impl World<'_> {
             }
             Some(Step::Done(outcome)) => self.end(process, planned, &outcome),
         }
+    }
+
+    pub(super) fn record_start(&mut self, process: u64) {
+        let Some(call) = self.asked(process) else { return };
+        let Some(&mut Caller { lease: Some(lease), start_ttl_ms, .. }) = self.caller(process) else { return };
+        self.checker.intervals.sends_start(self.now, call, start_ttl_ms);
+        let id = ValidationId(self.next_serial());
+        self.command(process, Command::RecordStart(lease, id, start_ttl_ms));
     }
 
     fn end(&mut self, process: u64, planned: PlannedCall, outcome: &Outcome) {
@@ -172,7 +182,7 @@ impl World<'_> {
     fn acquire(&mut self, process: u64) {
         let terms = LeaseTerms {
             name: self.job.clone(),
-            ttl: Ttl::Fixed { ms: 2_000 },
+            ttl: Ttl::Fixed { ms: if self.plan.is_patch_night { TTL_MS_MAX } else { 2_000 } },
             wait_ns: 1_000_000_000,
             waited_ns: 0,
             renewal: Renewal::Auto,
@@ -216,8 +226,8 @@ impl World<'_> {
         let now = self.moment();
         let Some(caller) = self.caller(process) else { return };
         match event {
-            Told::Granted { lease, fence, .. } => {
-                (caller.lease, caller.token) = (Some(lease), fence);
+            Told::Granted { lease, fence, status, .. } => {
+                (caller.lease, caller.token, caller.deadline) = (Some(lease), fence, status.deadline);
                 caller.machine.begin(now, true);
                 self.step(process);
             }
@@ -229,8 +239,14 @@ impl World<'_> {
                 caller.machine.handle_recorded(caller.token);
                 self.step(process);
             }
+            Told::Validated { .. } if now < caller.deadline => {
+                self.queue.plan(self.now.plus_ms(RECORD_RETRY_MS), Event::Record { process });
+            }
             // A start that may count ends the call.
-            Told::Validated { .. } => self.end_attempt(process, false),
+            Told::Validated { .. } => {
+                self.checker.demand(!self.plan.is_patch_night, JobRule::Skipped, self.now);
+                self.end_attempt(process, false);
+            }
             Told::NotGranted { .. } => self.end_attempt(process, true),
             _ => {}
         }

@@ -2,8 +2,6 @@
 
 use std::collections::HashMap;
 
-use leasehold_proto::OwnerId;
-
 use super::intervals::{Asked, Intervals};
 use super::plan::{INTERVAL_MS_MAX, JobPlan};
 use crate::time::{At, NS_PER_MS};
@@ -26,6 +24,8 @@ pub enum JobRule {
     TooSoon,
     /// A call was refused, although the job had not started within its interval.
     Refused,
+    /// In a patch night, a call gave up after it had sent its start. So the job may be refused although it has not run.
+    Skipped,
 }
 
 /// The result of a run.
@@ -48,7 +48,7 @@ pub(super) struct Checker<'a> {
     plan: &'a JobPlan,
     outcome: JobOutcome,
     /// The servers that have recorded each owner's start, as bits.
-    recorded: HashMap<OwnerId, u8>,
+    recorded: HashMap<String, u8>,
     confirmed_at: Option<At>,
     pub(super) intervals: Intervals,
 }
@@ -85,16 +85,24 @@ impl<'a> Checker<'a> {
         self.outcome.unknown += 1;
         let from = call.begun.minus_ms(call.interval_ms + DRIFT_MS);
         let could_know = connects_ms + call.interval_ms / 50 + DRIFT_MS < call.interval_ms
-            && quarantine_ends.iter().filter(|&&end| end <= from).count() >= 2;
+            && (self.plan.is_patch_night || quarantine_ends.iter().filter(|&&end| end <= from).count() >= 2);
         let could_know = could_know || self.intervals.has_recent_start(now, call);
         self.demand(!(self.plan.is_maintenance && could_know), JobRule::Forgotten, now);
     }
 
-    pub(super) fn recorded(&mut self, now: At, owner: OwnerId, server: usize) {
+    pub(super) fn recorded(&mut self, now: At, owner: String, server: usize) {
         let servers = self.recorded.entry(owner).or_default();
         *servers |= 1 << server;
         if servers.count_ones() >= 2 {
             self.confirmed_at = Some(now);
+        }
+    }
+
+    /// Notes a text in a page for a server. A new process must take over an unconfirmed start too, because its predecessor may have
+    /// confirmed it.
+    pub(super) fn caught_up(&mut self, now: At, text: &str, server: usize) {
+        if self.recorded.contains_key(text) {
+            self.recorded(now, text.to_owned(), server);
         }
     }
 

@@ -3,7 +3,7 @@
 //!
 //! Intervals last minutes, and few messages matter, so this is a small world of its own. It has three servers in one ordinary set.
 //!
-//! * [`plan`]: the calls, and the maintenance or the faults between them.
+//! * [`plan`]: the calls, and the maintenance, the patch nights or the faults between them.
 //! * `world`: servers, connections and the event queue. `caller`, `operator`: the two kinds of process.
 //! * [`checker`]: the rules that must hold. `intervals`: that of a minimum interval.
 
@@ -43,4 +43,10 @@ pub enum JobMutation {
     AgeIgnored,
     /// A call asks for doubt only within half of it.
     DoubtCut,
+    /// A member's pages have no starts.
+    StartsNotPassedOn,
+    /// A member's pages say that it has never forgotten a start.
+    DoubtNotPassedOn,
+    /// No member serves pages.
+    NoPages,
 }

@@ -20,6 +20,7 @@ impl World<'_> {
                 let (process, until) = (self.start_process(None), self.now.plus_ms(PATIENCE_MS));
                 return self.queue.plan(self.now.plus_ms(LOOK_MS), Event::Look { process, until });
             }
+            Chore::Connect => drop(self.start_process(None)),
             Chore::Stop(server) => self.reconnect(server, false),
             Chore::Resume(server) => self.reconnect(server, true),
             Chore::Restart(server, files) => self.restart(server, files),

@@ -20,6 +20,10 @@ pub struct JobPlan {
     pub has_caches: bool,
     /// Whether the chores are the manual's maintenance. A due job must then start.
     pub is_maintenance: bool,
+    /// Whether the servers only restart in turn while a client is connected. No call may then meet doubt, or fail.
+    pub is_patch_night: bool,
+    /// Whether members serve pages. They do not while a client of 0.2.0 uses them.
+    pub has_pages: bool,
     /// The calls.
     pub calls: Vec<PlannedCall>,
     /// What happens to the servers, one after the other.
@@ -66,6 +70,8 @@ pub enum Chore {
     Save(usize),
     /// Every server evicts all records of the job.
     Evict,
+    /// A client connects, and stays idle for good.
+    Connect,
     /// A client connects, and stays until every running server votes.
     WarmUp,
     /// The same, and then it carries the records over: `doctor --wait`.
@@ -97,6 +103,8 @@ impl JobPlan {
             skips_unknown: dice.percent(50),
             has_caches: dice.percent(25),
             is_maintenance: seed % 5 < 2,
+            is_patch_night: false,
+            has_pages: true,
             calls: Vec::new(),
             chores: Vec::new(),
         };
@@ -106,6 +114,53 @@ impl JobPlan {
             1 => plan.draw_upkeep(dice),
             2 => plan.draw_restores(dice),
             _ => plan.draw_accidents(dice),
+        }
+        plan
+    }
+
+    /// The same plan, in which no process catches up. Only `doctor` then carries records over.
+    #[must_use]
+    pub fn draw_without_pages(seed: u64) -> Self {
+        Self { has_pages: false, ..Self::draw(seed) }
+    }
+
+    /// The same calls, and around some of them the servers restart in turn, 3 s apart. In a quarter of the plans, each night
+    /// begins with a restore of all servers, whose doubt must outlast it.
+    #[must_use]
+    pub fn draw_patch_nights(seed: u64) -> Self {
+        let (dice, has_restores) = (&mut Dice::new(seed, Stream::Jobs, 2), seed % 4 == 3);
+        let mut plan =
+            Self { is_maintenance: !has_restores, is_patch_night: !has_restores, ..Self::draw(seed) };
+        plan.calls.iter_mut().for_each(|call| call.dies = false);
+        plan.chores = vec![Chore::Until { ms: FIRST_CALL_MS - 1_000 }, Chore::Connect];
+        plan.chores.extend((0..3).map(Chore::Save));
+        let mut free_ms = FIRST_CALL_MS;
+        for call in &plan.calls {
+            // Half of the first restarts fall among the call's own requests.
+            let within_ms = dice.pick(&[3 * call.link_ms, 3_000]);
+            let mut at_ms = call.at_ms + call.connects_ms + dice.below(within_ms);
+            if at_ms < free_ms || dice.percent(60) {
+                continue;
+            }
+            if has_restores {
+                plan.chores.push(Chore::Until { ms: at_ms });
+                plan.chores.extend((0..3).map(|server| Chore::Restart(server, Files::Snapshot)));
+                at_ms += 7_000;
+            }
+            let first = dice.index(3);
+            for server in (first..first + 3).map(|server| server % 3) {
+                let files =
+                    dice.pick(&[Files::Current, if has_restores { Files::Snapshot } else { Files::Empty }]);
+                let back = Chore::Until { ms: at_ms + dice.spread(1, 1_000) };
+                plan.chores.extend([
+                    Chore::Until { ms: at_ms },
+                    Chore::Stop(server),
+                    back,
+                    Chore::Restart(server, files),
+                ]);
+                at_ms += 3_000;
+            }
+            free_ms = at_ms;
         }
         plan
     }

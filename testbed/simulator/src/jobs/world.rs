@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use leasehold_proto::engine::{Answer, Ask, CallId, Engine, EngineParams, Smoothing};
 use leasehold_proto::job::carry::Item;
+use leasehold_proto::membership::page::NoteKind;
 use leasehold_proto::server::store::Store;
 use leasehold_proto::trouble::Trouble;
 use leasehold_proto::wire::BatchReply;
@@ -21,7 +22,7 @@ use crate::time::{At, Clock, NS_PER_MS};
 
 pub(super) const SERVERS: usize = 3;
 /// The set's longest TTL.
-const TTL_MS_MAX: u32 = 3_000;
+pub(super) const TTL_MS_MAX: u32 = 3_000;
 
 #[derive(Debug)]
 pub(super) enum Event {
@@ -29,6 +30,10 @@ pub(super) enum Event {
     Call(PlannedCall),
     /// A caller's job ends.
     Finish {
+        process: u64,
+    },
+    /// A caller sends its start again.
+    Record {
         process: u64,
     },
     /// A caller's pause ends.
@@ -171,6 +176,7 @@ impl<'a> World<'a> {
         match event {
             Event::Call(call) => self.begin_call(call),
             Event::Finish { process } => self.end_attempt(process, false),
+            Event::Record { process } => self.record_start(process),
             Event::Resume { process } => self.resume_call(process),
             Event::Exit { process } => drop(self.processes.remove(&process)),
             Event::Timer { process } => {
@@ -291,9 +297,24 @@ impl<'a> World<'a> {
         };
         let lost = || CallError::Unknown(Trouble::unanswered());
         let answer = match ask {
-            Ask::Join(request) => Answer::Join(
-                is_open.then(|| store.join(space, &request, time_us).ok()).flatten().ok_or_else(lost),
-            ),
+            Ask::Join(request) => {
+                let request = mutated(
+                    if self.plan.has_pages { self.mutation } else { Some(JobMutation::NoPages) },
+                    request,
+                );
+                if let JoinRequest::WritePage(carried) = &request
+                    && is_open
+                {
+                    carried
+                        .page
+                        .notes
+                        .iter()
+                        .for_each(|note| self.checker.caught_up(self.now, &note.text, index));
+                }
+                Answer::Join(
+                    is_open.then(|| store.join(space, &request, time_us).ok()).flatten().ok_or_else(lost),
+                )
+            }
             Ask::Run { voter, operations } => {
                 let reply = is_open.then(|| store.run(space, &voter, &operations, time_us).ok()).flatten();
                 if let Some(BatchReply::Done { replies, .. }) = &reply {
@@ -303,7 +324,7 @@ impl<'a> World<'a> {
                             (operation.action, reply),
                             (Action::RecordStart { .. }, Reply::Granted { .. } | Reply::Quarantined { .. })
                         ) {
-                            self.checker.recorded(self.now, operation.owner, index);
+                            self.checker.recorded(self.now, operation.owner.to_string(), index);
                         }
                     }
                 }
@@ -315,6 +336,21 @@ impl<'a> World<'a> {
             Event::Answer { process, server: index, call, answer: Box::new(answer) },
         );
     }
+}
+
+/// A request after a mutation of catching up.
+fn mutated(mutation: Option<JobMutation>, mut request: JoinRequest) -> JoinRequest {
+    match (mutation, &mut request) {
+        (Some(JobMutation::StartsNotPassedOn), JoinRequest::WritePage(carried)) => {
+            carried.page.notes.retain(|note| note.kind != NoteKind::Start);
+        }
+        (Some(JobMutation::DoubtNotPassedOn), JoinRequest::WritePage(carried)) => {
+            carried.page.complete_ms = i64::MAX;
+        }
+        (Some(JobMutation::NoPages), JoinRequest::ReadPage { .. }) => return JoinRequest::Look,
+        _ => {}
+    }
+    request
 }
 
 fn records_start(ask: &Ask) -> bool {
