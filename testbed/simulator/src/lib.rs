@@ -18,10 +18,14 @@
 //! | a twentieth | hosts that disagree about the longest TTL; all servers lose their data, and some again; replicas miss a move or a new set |
 //! | a twentieth | servers that begin as any partition into sets and blanks, and a list that may omit members |
 //! | a twentieth | names that are spread over several sets: commands are interrupted, the directory loses its data, and hosts are paused or cut off from it |
+//! | a twentieth | a patch night: three or five members restart, fail over or are replaced in turn, 3 s apart, while holders and carriers of pages pause or die |
+//! | a fiftieth | leases that only two members have, which get new processes in turn |
 //! | a hundredth | the only server is a cache, which fails over and back |
 //! | a tenth | elections with leases of 10 s, and one fault at a time: an endpoint hangs, restarts or is cut off, or connections fall silent |
 //! | a tenth | a client with hundreds of leases, under mixed TTLs, heartbeats, pauses, hangs, slow links and floods of acquisitions |
 //! | a tenth | a steady stream of callers, on healthy links that take 0 to 150 ms each way, jitter and change; one server may die, hang, be cut off or have a full disk |
+//!
+//! In some seeds, a member serves no pages, as beside a client of 0.2.0. New processes must then wait instead of catching up.
 //!
 //! Besides losing, doubling and delaying messages, the network does two things that real servers have shown:
 //!
@@ -45,7 +49,7 @@
 //!
 //! * A free lock is granted in time, and every client gets a lease after the faults. The checker exempts a client
 //!   that reaches two sets. It also exempts a client whose list lacks a member, if the set is made for failovers or
-//!   records other addresses. Such a client cannot introduce a new process.
+//!   records other addresses. Such a client cannot bring in a new process.
 //! * On those links, each caller gets a free name within four round trips of the fastest majority plus 0.25 s. A name
 //!   with waiters stays free for at most twice as long, by the slowest link.
 //! * A running holder learns of a loss before its deadline, and loses no lease that a majority still holds. A lock
@@ -57,6 +61,8 @@
 //!   The checker first lets a lock expire that a crash or a lost release left behind. It also exempts an endpoint
 //!   that missed a renewal because the client had to admit it again.
 //! * In the elections, no lease is lost.
+//! * In a patch night, a new process votes within 1 s after it answers, and at most two healthy clients read its pages. No healthy
+//!   holder loses its lease. A free name is granted within 1 s, and a busy one has a holder that often.
 //! * A failed attempt or a release leaves no key, also if the endpoint refused the release at first.
 //!
 //! In sets that a directory lists, the checker judges exclusion, fencing, late and false losses, and keys and grants after the

@@ -7,6 +7,9 @@
 //!
 //! Two mutations exist only in the model: a token that is advanced in quarantine and counts, which does no
 //! harm; and one for a lock that was acquired again, which needs a rarer combination than a swarm reaches.
+//!
+//! So does a firm wait that catching up ends. After a move, the new process inherits the same wait from the others. After a
+//! clock that ran fast, the checker does not judge exclusion. The mutations about jobs are in [`jobs`](crate::jobs).
 
 use strum::VariantArray;
 
@@ -101,7 +104,7 @@ pub enum SimMutation {
     HandOverInQuarantine,
     /// An endpoint lets the owner of a revoked lease renew it.
     RevocationIgnored,
-    /// An endpoint does not report the other members' processes.
+    /// An ordinary set cannot tell a member's processes apart.
     ProcessesUnknown,
     /// A new primary does not wait again after every member has given up the old one.
     ConfirmedVotesAtOnce,
@@ -153,6 +156,38 @@ pub enum SimMutation {
     MinorityRestores,
     /// A move takes an empty majority for the old members.
     EmptyMajorityMoved,
+    /// A page has no locks.
+    PagesWithoutLocks,
+    /// A new process copies from only one other member.
+    OneSourceSuffices,
+    /// A member does not pass on the locks that it has copied itself.
+    CopiesNotPassedOn,
+    /// A member does not pass on the rest of its quarantine.
+    QuarantineNotPassedOn,
+    /// A member does not pass on its revocations.
+    RevocationsNotPassedOn,
+    /// A new process keeps only the first copy of each name.
+    OneOwnerPerName,
+    /// A renewal succeeds although its name has the copy of another owner too.
+    RenewalsIgnoreCopies,
+    /// A page lists only the locks that its member had a moment before it accepted the roster.
+    PageBeforeRoster,
+    /// A member does not pass on its largest token.
+    TokensNotPassedOn,
+    /// A member advances the token of a lock from before its last roster.
+    NoSeal,
+    /// A process of an ordinary set returns after it was given up for another.
+    BarredReturns,
+    /// A member that answers late does not say how long its leases with the predecessor may last.
+    OutlastedIgnored,
+    /// A new process copies a lock whose release has overtaken the page.
+    OvertakingReleaseForgotten,
+    /// The first page is read as soon as the new process is confirmed.
+    NoSettlingTime,
+    /// A page also lists the locks that were taken after the roster.
+    PageWithLaterLocks,
+    /// Every client has the turn to carry pages.
+    NoTurns,
 }
 
 impl SimMutation {
@@ -186,6 +221,19 @@ impl SimMutation {
             Self::NotWithdrawn | Self::PromotedDeclared => Bias::Declared,
             Self::ClientsCreate | Self::CreatedOnDeclared => Bias::OperatorCreates,
             Self::MinorityRestores | Self::EmptyMajorityMoved => Bias::NamesRepointed,
+            Self::PagesWithoutLocks
+            | Self::OneSourceSuffices
+            | Self::CopiesNotPassedOn
+            | Self::QuarantineNotPassedOn
+            | Self::RevocationsNotPassedOn => Bias::RestartsInTurn,
+            Self::OneOwnerPerName => Bias::ContenderDies,
+            Self::RenewalsIgnoreCopies => Bias::OldProcessAskedLate,
+            Self::PageBeforeRoster => Bias::GrantedBeforeRoster,
+            Self::TokensNotPassedOn | Self::NoSeal => Bias::TokensAhead,
+            Self::BarredReturns => Bias::OldProcessesStay,
+            Self::OutlastedIgnored => Bias::MemberAnswersLate,
+            Self::OvertakingReleaseForgotten => Bias::SlowPatchNight,
+            Self::NoSettlingTime | Self::PageWithLaterLocks | Self::NoTurns => Bias::PatchNight,
             Self::NobodyFar => Bias::Overloaded,
             Self::RevocationIgnored => Bias::HoldersRevoked,
             Self::NoReset => Bias::NetworkAway,

@@ -66,6 +66,8 @@ pub enum Stream {
     Jobs = 28,
     /// Plans whose callers act like `and` and `holders`, and what those callers ask for.
     Recipes = 40,
+    /// Whether a plan is a patch night, and whether a server serves no pages.
+    Restarts = 41,
 }
 
 /// One stream of a seed. It uses only integers, so it is the same on every machine.

@@ -67,6 +67,30 @@ fn mutations_that_matter_in_few_histories_are_found_with_their_bias() {
 }
 
 #[test]
+fn each_rule_of_catching_up_prevents_its_violation() {
+    for (mutation, rule) in [
+        (SimMutation::PagesWithoutLocks, Rule::ExclusionViolation),
+        (SimMutation::OneSourceSuffices, Rule::ExclusionViolation),
+        (SimMutation::CopiesNotPassedOn, Rule::ExclusionViolation),
+        (SimMutation::QuarantineNotPassedOn, Rule::ExclusionViolation),
+        (SimMutation::RevocationsNotPassedOn, Rule::RevokedButRenewed),
+        (SimMutation::OneOwnerPerName, Rule::ExclusionViolation),
+        (SimMutation::RenewalsIgnoreCopies, Rule::ExclusionViolation),
+        (SimMutation::PageBeforeRoster, Rule::ExclusionViolation),
+        (SimMutation::TokensNotPassedOn, Rule::TokenRegression),
+        (SimMutation::NoSeal, Rule::TokenRegression),
+        (SimMutation::BarredReturns, Rule::ExclusionViolation),
+        (SimMutation::OutlastedIgnored, Rule::ExclusionViolation),
+        (SimMutation::PageWithLaterLocks, Rule::Idle),
+        (SimMutation::OvertakingReleaseForgotten, Rule::Idle),
+        (SimMutation::NoSettlingTime, Rule::Idle),
+        (SimMutation::NoTurns, Rule::ManyCarriers),
+    ] {
+        assert_broken_only_with(mutation, rule);
+    }
+}
+
+#[test]
 fn a_small_set_that_is_trusted_at_once_gives_two_holders() {
     assert_two_holders_only_with(SimMutation::SmallSetTrusted);
 }
@@ -94,14 +118,18 @@ fn each_rule_for_an_empty_majority_prevents_two_holders() {
 }
 
 fn assert_two_holders_only_with(mutation: SimMutation) {
+    assert_broken_only_with(mutation, Rule::ExclusionViolation);
+}
+
+fn assert_broken_only_with(mutation: SimMutation, rule: Rule) {
     let bias = mutation.bias();
-    let has_two_holders = |seed, mutation| {
+    let is_broken = |seed, mutation| {
         let plan = Plan::draw_from(bias, seed);
         let violations = simulate(&plan, Options { trace: false, mutation }).violations;
-        violations.iter().any(|violation| violation.rule == Rule::ExclusionViolation)
+        violations.iter().any(|violation| violation.rule == rule)
     };
-    let seed = (0..100).find(|&seed| has_two_holders(seed, Some(mutation)));
-    assert!(seed.is_some_and(|seed| !has_two_holders(seed, None)), "{mutation:?}: {seed:?}");
+    let seed = (0..100).find(|&seed| is_broken(seed, Some(mutation)));
+    assert!(seed.is_some_and(|seed| !is_broken(seed, None)), "{mutation:?}: {seed:?}");
 }
 
 #[test]
@@ -110,11 +138,16 @@ fn without_a_mutation_no_bias_finds_a_violation() {
     biases.extend([Bias::NamedOtherwise, Bias::AllAway, Bias::SharedServerEmptied]);
     // Mutations with the same bias are adjacent.
     biases.dedup();
-    // Ordinary seeds draw these too, and overloads have their own test.
+    // Ordinary seeds draw these too, and overloads and patch nights have their own tests.
     biases.retain(|bias| {
         !matches!(
             bias,
-            Bias::NetworkSplits | Bias::DataCopied | Bias::Crowds | Bias::LinksDiffer | Bias::Overloaded
+            Bias::NetworkSplits
+                | Bias::DataCopied
+                | Bias::Crowds
+                | Bias::LinksDiffer
+                | Bias::Overloaded
+                | Bias::PatchNight
         )
     });
     for bias in biases {

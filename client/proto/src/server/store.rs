@@ -306,6 +306,11 @@ impl Store {
         self.library.peek_mut(space).map(|admission| &mut admission.votes)
     }
 
+    /// Forgets which processes are barred. Real servers do not allow this; simulations use it to break the rule on purpose.
+    pub fn forget_barred(&mut self, space: &Space) {
+        self.library.peek_mut(space).into_iter().for_each(|admission| admission.barred.clear());
+    }
+
     /// Evicts a key, as a server with full memory does. Returns the deleted value.
     pub fn evict(&mut self, key: &str, server_time_us: u64) -> Option<Value> {
         let evicted = self.del(key, server_time_us);

@@ -57,6 +57,10 @@ pub struct Counts {
     pub expiries_judged: u64,
     /// Locks of long leases that had to exist on an endpoint.
     pub locks_judged: u64,
+    /// New processes that had to vote within a second, and those among them whose pages several clients carried.
+    pub restarts_judged: u64,
+    /// See `restarts_judged`.
+    pub carriers_relieved: u64,
     /// Grants after a wait.
     pub waited: u64,
     /// Locks that endpoints granted to waiters, and those among them whose notification was lost.
@@ -112,6 +116,8 @@ impl AddAssign<&Self> for Counts {
         self.losses_judged += other.losses_judged;
         self.expiries_judged += other.expiries_judged;
         self.locks_judged += other.locks_judged;
+        self.restarts_judged += other.restarts_judged;
+        self.carriers_relieved += other.carriers_relieved;
         self.waited += other.waited;
         self.hand_overs += other.hand_overs;
         self.hand_overs_lost += other.hand_overs_lost;

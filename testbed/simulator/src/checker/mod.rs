@@ -48,7 +48,7 @@ pub enum Rule {
     NoProgress,
     /// A waiter did not get a free lock within the time limit, although a majority was healthy.
     Starved,
-    /// Nothing failed, and a name had a waiter but no holder for a quarter of the TTL.
+    /// Nothing failed, and a name had a waiter but no holder for a quarter of the TTL, or for a second of a patch night.
     Idle,
     /// A lease was renewed after a majority knew that it had been revoked.
     RevokedButRenewed,
@@ -58,6 +58,10 @@ pub enum Rule {
     SecondSet,
     /// Servers that were at most 60 % busy did not carry their load again within 30 s after an overload.
     NoRecovery,
+    /// In a patch night, a new process did not vote within a second after it answered.
+    LateVote,
+    /// In a patch night, more clients read pages for one process than its carriers' faults explain.
+    ManyCarriers,
 }
 
 /// A violation of a rule.

@@ -108,6 +108,24 @@ pub enum Bias {
     OperatorCreates,
     /// Only an operator creates sets. Most addresses lead to empty servers at once, while connected hosts keep the old ones.
     NamesRepointed,
+    /// Each server in turn restarts, fails over or is replaced, 3 s apart, under held leases and a busy name.
+    PatchNight,
+    /// The same on slower links, so that releases overtake pages.
+    SlowPatchNight,
+    /// A holder reaches only two members. Those get new processes in turn, while others ask for its names.
+    RestartsInTurn,
+    /// The same, and a contender dies with a vote of the third member.
+    ContenderDies,
+    /// A holder gets its leases from the old process and one member, just before that member accepts the new process.
+    GrantedBeforeRoster,
+    /// A contender has one vote when a member gets a new process. Its request reaches the old process after the holder's lock there has ended.
+    OldProcessAskedLate,
+    /// Two members have drawn tokens far ahead of the third one's. One restarts empty while the other is asked to raise a token.
+    TokensAhead,
+    /// Two members get new processes in turn, and one host keeps reaching both old ones.
+    OldProcessesStay,
+    /// A holder renews with an old process and a member that has missed the new one. That member then serves no pages.
+    MemberAnswersLate,
 }
 
 impl Plan {
@@ -117,6 +135,10 @@ impl Plan {
         let Some(bias) = bias else { return Self::draw(seed) };
         let mut plan = Self::draw_any(seed);
         plan.apply(bias);
+        if matches!(bias, Bias::NetworkSplits | Bias::DataCopied | Bias::EmptyAgain | Bias::ReplicasBehind) {
+            // Catching up would hide a wait that is too short.
+            plan.draw_missing_pages(50);
+        }
         plan
     }
 
@@ -159,6 +181,15 @@ impl Plan {
             Bias::Declared => self.draw_declarations(),
             Bias::OperatorCreates => self.draw_creations(),
             Bias::NamesRepointed => self.draw_repointing(),
+            Bias::PatchNight => self.draw_patch_night(&mut dice),
+            Bias::SlowPatchNight => self.draw_slow_patch_night(&mut dice),
+            Bias::RestartsInTurn => self.draw_restarts_in_turn(&mut dice),
+            Bias::ContenderDies => self.draw_contender_dies(&mut dice),
+            Bias::OldProcessAskedLate => self.draw_old_process_asked_late(&mut dice),
+            Bias::GrantedBeforeRoster => self.draw_granted_before_roster(&mut dice),
+            Bias::TokensAhead => self.draw_tokens_ahead(&mut dice),
+            Bias::OldProcessesStay => self.draw_old_processes_stay(&mut dice),
+            Bias::MemberAnswersLate => self.draw_member_answers_late(&mut dice),
             Bias::Forked => forked(self, &mut dice),
             Bias::AllAway => all_away(self, &mut dice),
             Bias::NetworkAway => waiters::network_away(self, &mut dice),
@@ -271,7 +302,7 @@ impl Plan {
 }
 
 /// The three endpoints in random order, for the roles in a history.
-fn shuffled(dice: &mut Dice) -> [usize; 3] {
+pub(super) fn shuffled(dice: &mut Dice) -> [usize; 3] {
     let first = dice.index(3);
     let turn = dice.index(2) + 1;
     [first, (first + turn) % 3, (first + 3 - turn) % 3]

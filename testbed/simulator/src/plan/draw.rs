@@ -44,13 +44,17 @@ impl Plan {
             // A ninth of the rest is a twentieth of all.
             plan.apply(Bias::SetUpApart);
         } else if !plan.keeps_leases {
-            // Of the rest, these are a twentieth and a hundredth of all. A spread refuses caches, and a fail-back has its own.
+            // Of the rest, these are a twentieth, a hundredth, a twentieth and a fiftieth of all. A spread refuses caches, and a
+            // fail-back has its own.
             match Dice::new(seed, Stream::Spreads, 0).below(40) {
                 0..5 => return Self::draw_from(Some(Bias::NamesSpread), seed),
                 5 => return Self::draw_from(Some(Bias::CacheFailsBack), seed),
+                6..11 => return Self::draw_from(Some(Bias::PatchNight), seed),
+                11..13 => return Self::draw_from(Some(Bias::RestartsInTurn), seed),
                 _ => {}
             }
         }
+        plan.draw_missing_pages(15);
         plan.draw_caches();
         plan.draw_auto_create();
         plan
@@ -80,6 +84,7 @@ impl Plan {
             sets: Vec::new(),
             listed_servers: 0,
             keeps_leases: false,
+            busy_name: None,
             failovers: false,
             work: draw_work(&mut dice, &terms, length),
             crowds: Vec::new(),

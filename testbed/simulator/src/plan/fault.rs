@@ -76,6 +76,10 @@ pub enum FaultKind {
     /// The server dies for good, and a running spare takes its address. The operator first restarts a spare that a command may have
     /// left declared or in a set, as the messages say.
     TakeOver { endpoint: usize, spare: usize },
+    /// An operator gives a member's place to an empty server at another address. The old server may keep running.
+    Replace { endpoint: usize, spare: usize },
+    /// The server serves no pages, as while a client of 0.2.0 uses it. So no new process catches up.
+    NoPages { endpoint: usize },
     /// These addresses lead new connections to empty servers, while the old servers keep their connections. When the fault ends,
     /// the old servers are switched off.
     Repoint { endpoints: u32 },
@@ -213,7 +217,7 @@ impl FaultKind {
             Self::StepBack { .. } => 14,
             Self::StepWall { .. } => 15,
             Self::SwapData { .. } => 16,
-            Self::MoveSet { .. } | Self::MakeSet { .. } => 17,
+            Self::MoveSet { .. } | Self::MakeSet { .. } | Self::Replace { .. } => 17,
             Self::Revoke { .. } => 18,
             Self::CopyData { .. } => 19,
             Self::StepForward { .. } => 20,
@@ -226,6 +230,7 @@ impl FaultKind {
             Self::Evict { .. } => 27,
             Self::FailBack { .. } => 28,
             Self::Spread { .. } => 29,
+            Self::NoPages { .. } => QUARANTINE,
         }
     }
 
@@ -280,6 +285,8 @@ impl FaultKind {
             Self::Partition { hosts, .. } | Self::Slow { hosts, .. } | Self::Silence { hosts, .. } => {
                 hosts & (1 << place) != 0
             }
+            // Only the quarantine that it prolongs does.
+            Self::NoPages { .. } => false,
             _ => true,
         }
     }
@@ -298,6 +305,7 @@ impl FaultKind {
             }
             Self::HangServer { endpoint }
             | Self::FullDisk { endpoint }
+            | Self::NoPages { endpoint }
             | Self::CrashServer { endpoint, .. }
             | Self::Evict { endpoint, .. }
             | Self::FailBack { endpoint }
@@ -310,9 +318,9 @@ impl FaultKind {
             | Self::StepBack { endpoint, .. }
             | Self::StepForward { endpoint, .. }
             | Self::RunOff { endpoint, .. } => endpoint < endpoints_len,
-            Self::CopyData { endpoint, copy: other } | Self::TakeOver { endpoint, spare: other } => {
-                endpoint < endpoints_len && other < endpoints_len
-            }
+            Self::CopyData { endpoint, copy: other }
+            | Self::Replace { endpoint, spare: other }
+            | Self::TakeOver { endpoint, spare: other } => endpoint < endpoints_len && other < endpoints_len,
             Self::Repoint { endpoints } => endpoints >> endpoints_len == 0,
             Self::Partition { .. }
             | Self::Silence { .. }
@@ -375,6 +383,8 @@ impl fmt::Display for FaultKind {
                 write!(f, "make-set {command:?} members={members:b} steps={steps}")
             }
             Self::TakeOver { endpoint, spare } => write!(f, "take-over endpoint={endpoint} spare={spare}"),
+            Self::Replace { endpoint, spare } => write!(f, "replace endpoint={endpoint} spare={spare}"),
+            Self::NoPages { endpoint } => write!(f, "no-pages endpoint={endpoint}"),
             Self::Repoint { endpoints } => write!(f, "repoint endpoints={endpoints:b}"),
             Self::Revoke { name: of, endpoints } => write!(f, "{name} name={of} endpoints={endpoints}"),
             Self::CopyData { endpoint, copy } => write!(f, "{name} endpoint={endpoint} copy={copy}"),

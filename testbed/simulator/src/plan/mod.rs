@@ -13,10 +13,12 @@ mod fault;
 mod links;
 mod machine;
 mod members;
+mod nights;
 mod overloads;
 mod print;
 mod recipes;
 mod records;
+mod restarts;
 mod setups;
 mod spreads;
 mod waiters;
@@ -66,6 +68,9 @@ pub struct Plan {
     pub sets: Vec<u32>,
     /// Whether the faults are so few and far apart that no lease may be lost.
     pub keeps_leases: bool,
+    /// In a patch night, the name of the short leases. The servers are restarted in turn, and that must cost nothing.
+    #[serde(default)]
+    pub busy_name: Option<usize>,
     /// Whether the servers are under Sentinels, so that their sets are made for failovers.
     pub failovers: bool,
     /// The terms of the leases.
@@ -193,7 +198,7 @@ pub struct Work {
     pub on_work_percent: u32,
     /// Leases with a maximum hold time.
     pub bounded_percent: u32,
-    /// Requests for the first name. The others are evenly distributed.
+    /// Requests for the first name, or for a patch night's busy one. The others are evenly distributed.
     pub hot_percent: u32,
 }
 

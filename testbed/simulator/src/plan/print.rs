@@ -17,6 +17,9 @@ impl fmt::Display for Plan {
         for set in &self.sets {
             writeln!(f, "  servers {set:b} begin as a set")?;
         }
+        if let Some(name) = self.busy_name {
+            writeln!(f, "  a patch night, in which name {name} is busy")?;
+        }
         for crowd in &self.crowds {
             writeln!(f, "  {crowd:?}")?;
         }

@@ -76,6 +76,7 @@ impl Workload {
             sets: Vec::new(),
             listed_servers: 0,
             keeps_leases: false,
+            busy_name: None,
             failovers: false,
             terms: Terms {
                 ttl_ms_low: self.ttl_ms,

@@ -4,6 +4,7 @@
 mod cache;
 mod hand_overs;
 mod mutated;
+mod mutated_pages;
 mod split;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -48,6 +49,8 @@ pub(crate) struct Server {
     /// The number of active faults that keep the server down, or paused.
     pub(crate) down: u32,
     pub(crate) hung: u32,
+    pub(crate) serves_pages: bool,
+    mutated: mutated_pages::MutatedPages,
     earlier: VecDeque<(At, Store)>,
     /// Another database on the same server.
     other_data: OtherData,
@@ -85,6 +88,8 @@ impl Server {
             incarnations,
             down: 0,
             hung: 0,
+            serves_pages: true,
+            mutated: mutated_pages::MutatedPages::default(),
             earlier: VecDeque::new(),
             other_data: OtherData::default(),
             mutation,
@@ -311,6 +316,8 @@ impl Server {
         let answer = match ask {
             Ask::Join(request) => {
                 self.knows_library = true;
+                let is_withheld = !self.serves_pages && matches!(request, JoinRequest::ReadPage { .. });
+                let request = if is_withheld { &JoinRequest::Look } else { request };
                 let reply = match self.mutation {
                     Some(mutation) => self.join_mutated(mutation, request, time_us),
                     None => self.store.join(&self.space, request, time_us),

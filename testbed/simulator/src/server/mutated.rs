@@ -9,7 +9,7 @@ use leasehold_proto::validity::drift_ns;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::lock_record::Lock;
 use leasehold_proto::wire::operation::{Action, HandOver, Operation, Reply};
-use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Member, ProcessId};
+use leasehold_proto::{JoinReply, JoinRequest, LeaseName, LockRecord, Member, OwnerId, ProcessId};
 
 use super::Server;
 use crate::mutation::SimMutation;
@@ -22,6 +22,8 @@ enum Kept {
     Counter(Option<u64>),
     Lock(Lock),
     Quarantine(u64),
+    Seal(u64),
+    Grace(OwnerId, u64),
 }
 
 impl Server {
@@ -35,7 +37,7 @@ impl Server {
         self.settle_mutated(mutation, time_us)?;
         let before_us = self.store.quarantined_until_us(&self.space);
         let request = &self.hastened(mutation, request);
-        let mut reply = self.store.join(&self.space, request, time_us)?;
+        let mut reply = self.join_with_mutated_pages(mutation, request, time_us)?;
         if mutation == SimMutation::ProcessesUnknown {
             reply = with_members_as_processes(reply);
         }
@@ -56,6 +58,9 @@ impl Server {
         match (mutation, &mut request) {
             (SimMutation::ReturnIgnoresQuarantines, JoinRequest::Return { wait_ms, .. }) => {
                 *wait_ms = Some(0);
+            }
+            (SimMutation::ReturnIgnoresQuarantines, JoinRequest::Confirm(confirmation)) => {
+                confirmation.rest_ms = 0
             }
             (SimMutation::SuccessorTrustsRecord, JoinRequest::Confirm(Confirmation { wait_ms, .. })) => {
                 let ttl_ms = self.membership().map_or(0, |(record, _)| u64::from(record.ttl_ms));
@@ -186,6 +191,14 @@ impl Server {
             (SimMutation::StripeUnwritten, Acquire { .. } | AcquireOrWait { .. }) => {
                 return Kept::Counter(counter);
             }
+            (SimMutation::NoSeal, Action::AdvanceToken { .. }) => {
+                let votes = self.store.votes_mut(&self.space);
+                return votes
+                    .map_or(Kept::Nothing, |votes| Kept::Seal(std::mem::take(&mut votes.tokens.sealed)));
+            }
+            (SimMutation::RenewalsIgnoreCopies, Action::Extend { .. } | Action::Restore { .. }) => {
+                return self.put_own_copy_first(operation, time_us);
+            }
             (SimMutation::HandOverInQuarantine, Release) => {
                 let until_us = self.store.quarantined_until_us(&self.space);
                 self.store.set_quarantined_until_us(&self.space, 0);
@@ -202,6 +215,24 @@ impl Server {
         Kept::Nothing
     }
 
+    /// Of the copies of two owners, makes the caller's the lock, and hides the other one.
+    fn put_own_copy_first(&mut self, Operation { name, owner, .. }: &Operation, time_us: u64) -> Kept {
+        let LockRecord { lock: Some(lock), grace: Some((graced, left_ms)), .. } =
+            self.record_of(name, time_us)
+        else {
+            return Kept::Nothing;
+        };
+        if (lock.owner == *owner) == (graced == *owner) {
+            return Kept::Nothing;
+        }
+        self.change(name, |votes, key| votes.graces.remove(key));
+        if lock.owner == *owner {
+            return Kept::Grace(graced, left_ms);
+        }
+        self.set_lock(name, Lock { owner: *owner, left_ms, ..lock }, time_us);
+        Kept::Grace(lock.owner, lock.left_ms)
+    }
+
     fn set_counter(&mut self, name: &LeaseName, counter: Option<u64>) {
         self.change(name, |votes, _| {
             votes.tokens.counters.remove(&name.stripe());
@@ -215,6 +246,10 @@ impl Server {
             Kept::Nothing => {}
             Kept::Counter(counter) => self.set_counter(&operation.name, counter),
             Kept::Lock(lock) => self.set_lock(&operation.name, lock, time_us),
+            Kept::Seal(sealed) => self.change(&operation.name, |votes, _| votes.tokens.sealed = sealed),
+            Kept::Grace(owner, left_ms) => self.change(&operation.name, |votes, key| {
+                votes.graces.set(key, owner, (time_us / 1_000 + left_ms) * 1_000);
+            }),
             Kept::Quarantine(until_us) => {
                 let until_us = self.store.quarantined_until_us(&self.space).max(until_us);
                 self.store.set_quarantined_until_us(&self.space, until_us);

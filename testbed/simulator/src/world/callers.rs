@@ -10,6 +10,7 @@ use leasehold_proto::LeaseName;
 use leasehold_proto::engine::{Command, LeaseId, Refusal};
 
 use super::flood::single_use;
+use super::night::DELAY_MS_MAX;
 use super::{Event, World};
 use crate::checker::Rule;
 use crate::mutation::SimMutation;
@@ -78,6 +79,9 @@ impl World<'_> {
         self.queue.plan(self.now.plus_ns(after_ns), Event::Caller);
         let wait_ms = if dice.percent(self.plan.work.single_percent) { 0 } else { WAIT_MS };
         let (host, name) = (dice.index(self.hosts.len()), single_use(self.plan, id, 0).name);
+        if !self.hosts[host].runs() {
+            return;
+        }
         self.callers.pending.insert(id, Caller { host, name, called: self.now, wait_ms, is_raised: false });
         self.callers.held_back.push_back(id);
         self.let_callers_ask();
@@ -107,6 +111,9 @@ impl World<'_> {
             let least_ns = self.callers.waits_ns.map_or(took_ns, |(least_ns, _)| least_ns.min(took_ns));
             self.callers.waits_ns = Some((least_ns, took_ns));
         }
+        if self.is_patch_night() {
+            return self.judge_night_caller(lease, &caller, refusal);
+        }
         let Some(round_trip_ns) = self.majority_round_trip_ns(&caller) else { return };
         self.counts.callers_judged += 1;
         let is_refused = refusal.is_some() && (wait_ms > 0 || self.knows_network(&caller));
@@ -117,6 +124,22 @@ impl World<'_> {
                 round_trip_ns / 1_000,
                 took_ns / 1_000,
                 refusal.map_or_else(|| "granted".to_owned(), |refusal| format!("{refusal:?}")),
+            );
+            self.checker.violation(Rule::NoProgress, self.now, what);
+        }
+    }
+
+    /// In a patch night, no fault of a server is an excuse.
+    fn judge_night_caller(&mut self, lease: LeaseId, caller: &Caller, refusal: Option<&Refusal>) {
+        let Caller { host, called, .. } = *caller;
+        if !self.was_well(host, called.minus_ms(SETTLE_MS)) {
+            return;
+        }
+        self.counts.callers_judged += 1;
+        if refusal.is_some() || self.now > called.plus_ms(DELAY_MS_MAX) {
+            let what = format!(
+                "lease {} of host {host} was free at {called}, in a patch night: {refusal:?}",
+                lease.0
             );
             self.checker.violation(Rule::NoProgress, self.now, what);
         }

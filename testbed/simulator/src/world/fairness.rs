@@ -47,6 +47,7 @@ impl World<'_> {
         }
         self.queue.plan(self.now.plus_ms(CHECK_MS), Event::CheckFairness { name });
         self.judge_idleness(name);
+        self.judge_busy_name(name);
         let grants = self.checker.grants_of(name);
         let Some(waits_since) = self.waiting_and_free(name).filter(|_| grants == self.watches[name].grants)
         else {

@@ -56,6 +56,11 @@ impl World<'_> {
                 self.take_over(endpoint, spare);
                 self.lose_connections(endpoint);
             }
+            FaultKind::Replace { endpoint, spare } => {
+                self.replace_member(endpoint, spare);
+                self.expect_vote(spare);
+            }
+            FaultKind::NoPages { endpoint } => self.servers[endpoint].serves_pages = false,
             FaultKind::CopyData { endpoint, copy } => {
                 if let Ok([original, copied]) = self.servers.get_disjoint_mut([endpoint, copy]) {
                     copied.start_copy(original);
@@ -68,6 +73,7 @@ impl World<'_> {
             FaultKind::Failover { endpoint, lag_ms, within } => {
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].go_back(now, lag_ms, within);
+                    self.expect_vote(endpoint);
                     if !within {
                         self.lose_connections_of(u64::MAX, endpoint, Self::strand_subscription);
                     }
@@ -76,6 +82,7 @@ impl World<'_> {
             FaultKind::Split { endpoint, lag_ms, hosts, .. } => {
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].split(now, lag_ms, hosts);
+                    self.expect_vote(endpoint);
                     self.lose_connections_of(!hosts, endpoint, Self::strand_subscription);
                 }
             }
@@ -143,6 +150,7 @@ impl World<'_> {
                 self.servers[endpoint].down -= 1;
                 if self.servers[endpoint].down == 0 {
                     self.servers[endpoint].start(now, data);
+                    self.expect_vote(endpoint);
                     // A start-up script is left over, which `members create` must undo.
                     if self.plan.needs_operator && self.plan.declared_new {
                         self.servers[endpoint].declare_new(now);
@@ -163,6 +171,7 @@ impl World<'_> {
                 self.servers[endpoint].promote_replica();
                 self.lose_connections(endpoint);
             }
+            FaultKind::NoPages { endpoint } => self.servers[endpoint].serves_pages = true,
             FaultKind::Evict { endpoint, keys } => self.servers[endpoint].evict(now, keys),
             FaultKind::FailBack { endpoint } => {
                 self.servers[endpoint].fail_back();
@@ -216,7 +225,8 @@ impl World<'_> {
     /// The same for some hosts, given as bits. `unsubscribe` decides about each host's connection for notifications.
     fn lose_connections_of(&mut self, hosts: u64, endpoint: usize, unsubscribe: fn(&mut Self, usize, usize)) {
         for host in (0..self.hosts.len()).filter(|host| hosts & (1 << (host % 64)) != 0) {
-            if self.hosts[host].dead == 0 && self.hosts[host].dice.percent(70) {
+            // A server that is shut down in order closes its connections.
+            if self.hosts[host].dead == 0 && (self.is_patch_night() || self.hosts[host].dice.percent(70)) {
                 self.break_link(host, endpoint, false);
             }
             unsubscribe(self, host, endpoint);
@@ -305,10 +315,14 @@ pub(super) fn touches_path(kind: FaultKind, from: usize, to: usize) -> bool {
         | FaultKind::Spread { .. }
         | FaultKind::MakeSet { .. }
         | FaultKind::TakeOver { .. }
+        | FaultKind::Replace { .. }
         | FaultKind::CopyData { .. }
         | FaultKind::Split { .. }
         | FaultKind::Repoint { .. }
         | FaultKind::ReplicaCutOff { .. } => true,
-        FaultKind::StepWall { .. } | FaultKind::Revoke { .. } | FaultKind::Flood { .. } => false,
+        FaultKind::StepWall { .. }
+        | FaultKind::NoPages { .. }
+        | FaultKind::Revoke { .. }
+        | FaultKind::Flood { .. } => false,
     }
 }

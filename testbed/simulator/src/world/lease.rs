@@ -248,6 +248,7 @@ impl World<'_> {
             self.judge_notice(host, grant, reason);
             self.judge_loss(host, id, grant, reason);
             self.judge_term(host, grant, reason);
+            self.judge_night_loss(host, id, grant, reason);
             if reason == LossReason::Expired {
                 self.judge_expiry(host, id, grant);
             }

@@ -17,6 +17,7 @@ mod lease;
 mod liveness;
 mod machine;
 mod network;
+mod night;
 mod notifications;
 mod operator;
 mod quota;
@@ -76,6 +77,8 @@ enum Event {
     Notify { host: usize, endpoint: usize, number: u64, notification: Box<Notification> },
     /// Check a name with waiters.
     CheckFairness { name: usize },
+    /// Check that a server's new process votes.
+    CheckVote { endpoint: usize },
     /// A fault begins or ends.
     Fault { place: usize, begins: bool },
     /// Servers copy their data.
@@ -194,6 +197,8 @@ struct World<'a> {
     requests: requests::Requests,
     callers: callers::Callers,
     recipe_dice: Dice,
+    /// The hosts that have read a page since the last new process answered.
+    carriers: BTreeSet<usize>,
     /// The requests that arrived at paused servers.
     inboxes: Vec<Vec<Message>>,
     /// The current request of the last stage, by its turn.
@@ -214,6 +219,8 @@ struct Busy {
     quiet_since: At,
     /// When the name last had a holder.
     held_at: At,
+    /// When somebody asked for it who was the first since it had a holder.
+    wanted_since: At,
     /// The number of pending acquisitions.
     waiters: u32,
     /// When a proxy last delivered a request for the name that its client had given up, and that may take a lock.
@@ -266,6 +273,7 @@ impl<'a> World<'a> {
             requests: requests::Requests::new(plan),
             callers: callers::Callers::new(plan),
             recipe_dice: recipes::dice_of(plan),
+            carriers: BTreeSet::new(),
             inboxes: vec![Vec::new(); servers],
             probing: None,
             probes_put_off: 0,
@@ -334,6 +342,7 @@ impl<'a> World<'a> {
                 self.handle_notification(host, endpoint, number, *notification);
             }
             Event::CheckFairness { name } => self.check_fairness(name),
+            Event::CheckVote { endpoint } => self.check_vote(endpoint),
             Event::Fault { place, begins } => self.handle_fault(place, begins),
             Event::Snapshot => self.handle_snapshot(),
             Event::Operator(work) => self.handle_operator(work),
@@ -366,7 +375,7 @@ impl<'a> World<'a> {
         let (mut counts, mut violations) = self.checker.finish(self.now, &self.plan.faults, &quarantines);
         self.counts.virtual_ms = self.now.0 / NS_PER_MS;
         counts += &self.counts;
-        counts.crowd_runs = u64::from(!self.plan.crowds.is_empty());
+        counts.crowd_runs = u64::from(!self.plan.crowds.is_empty() && self.plan.sets.is_empty());
         if self.plan.failovers {
             counts.failover_runs = 1;
             counts.failover_grants = counts.grants;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use leasehold_proto::engine::{Answer, Ask};
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
-use leasehold_proto::{JoinReply, JoinRequest, SetId};
+use leasehold_proto::{JoinReply, JoinRequest, Member, SetId};
 
 use super::host::address;
 use super::{Event, World};
@@ -118,6 +118,23 @@ impl World<'_> {
         let replies = Vec::new();
         self.operator.runs.insert(run, Run { command, target, steps_left: steps, tries, step: 0, replies });
         self.make_step(run);
+    }
+
+    /// Tells the other members that a spare has a member's place. Clients must tell the old server, if it still runs.
+    pub(super) fn replace_member(&mut self, endpoint: usize, spare: usize) {
+        let Some(record) = self.voting_set().cloned() else { return };
+        let old = address(self.plan, endpoint);
+        let Some(id) = record.members.iter().find(|member| *member.address == old).map(|member| member.id)
+        else {
+            return;
+        };
+        let member = Member { id, address: address(self.plan, spare).into() };
+        let request =
+            JoinRequest::Replace { set: record.set, member, generation: record.generation_of(id) + 1 };
+        for other in (0..self.plan.endpoints).filter(|&other| other != endpoint) {
+            self.ask_server(other, request.clone());
+            self.servers[other].save(self.now);
+        }
     }
 
     pub(super) fn handle_operator(&mut self, event: OperatorEvent) {

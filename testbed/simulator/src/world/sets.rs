@@ -134,6 +134,9 @@ impl World<'_> {
         let Ask::Join(request) = ask else {
             return self.servers[endpoint].on_primary_of(host, |server| server.execute(now, ask));
         };
+        if matches!(request, JoinRequest::ReadPage { .. }) {
+            self.carriers.insert(host);
+        }
         let before = started(&self.servers[endpoint]);
         if self.is_mutated(SimMutation::SetTakenApart)
             && before.is_some_and(|set| !self.lists_most(host, set))

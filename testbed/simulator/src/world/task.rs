@@ -5,6 +5,7 @@ use leasehold_proto::engine::{Command, LeaseId, LeaseTerms, Refusal, ValidationI
 use leasehold_proto::round_times::Ttl;
 
 use super::lease::Lease;
+use super::night::DELAY_MS_MAX;
 use super::recipes::Call;
 use super::{Event, World};
 use crate::checker::{End, GrantId};
@@ -181,7 +182,8 @@ impl World<'_> {
         }
         let names = self.names.len();
         let dice = &mut self.hosts[host].tasks[task].dice;
-        let name = if dice.percent(work.hot_percent) { 0 } else { dice.index(names) };
+        let name =
+            if dice.percent(work.hot_percent) { self.plan.busy_name.unwrap_or(0) } else { dice.index(names) };
         let cancel_after_ns =
             dice.percent(work.cancel_percent).then(|| dice.spread(1_000, work.wait_ms * NS_PER_MS));
         let wait_ms = if dice.percent(work.single_percent) { 0 } else { work.wait_ms };
@@ -215,6 +217,11 @@ impl World<'_> {
         self.hosts[host].engines.route(id, &terms.name);
         self.hosts[host].tasks[task].stage = Stage::Ask { lease: id };
         let busy = &mut self.busy[name];
+        if busy.wanted_since <= busy.held_at
+            || busy.count == 0 && self.now > busy.quiet_since.plus_ms(DELAY_MS_MAX)
+        {
+            busy.wanted_since = self.now;
+        }
         busy.count += 1;
         busy.waiters += 1;
         busy.newest = self.now;

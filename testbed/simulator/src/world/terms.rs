@@ -32,7 +32,7 @@ impl World<'_> {
             if granted >= since || !self.was_well(host, since) || self.was_taken_late(name, since) {
                 continue;
             }
-            // Another client has changed what the endpoint knows of its peers, so it did not run the last renewal. The
+            // Another client has changed the endpoint's roster, so it did not run the last renewal. The
             // lock may have expired, and gone to a waiter.
             if lease.turned_away.get(&endpoint).is_some_and(|&at| at >= since) {
                 if !self.holds(endpoint, &self.names[name], owner) {
