@@ -60,7 +60,7 @@ impl Server {
                 *wait_ms = Some(0);
             }
             (SimMutation::ReturnIgnoresQuarantines, JoinRequest::Confirm(confirmation)) => {
-                confirmation.rest_ms = 0
+                confirmation.rest_ms = 0;
             }
             (SimMutation::SuccessorTrustsRecord, JoinRequest::Confirm(Confirmation { wait_ms, .. })) => {
                 let ttl_ms = self.membership().map_or(0, |(record, _)| u64::from(record.ttl_ms));

@@ -119,8 +119,8 @@ impl Membership {
         if !record.failovers && all.iter().any(Option::is_none) {
             for one in &mut all {
                 one.take_if(|one| {
-                    !self.is_at_home(one.endpoint)
-                        && !(is_in_group(one) && is_vouched(group, record.members.len()))
+                    !(self.is_at_home(one.endpoint)
+                        || is_in_group(one) && is_vouched(group, record.members.len()))
                 });
             }
         }
