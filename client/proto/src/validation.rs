@@ -37,6 +37,7 @@ pub enum Question {
 pub struct Validation {
     tally: Tally,
     question: Question,
+    round: Round,
     until: Moment,
     replies: Vec<Option<Reply>>,
     outcome: Option<bool>,
@@ -58,12 +59,33 @@ impl Validation {
         Self {
             tally: Tally::new(quorum),
             question,
+            round: Round::default(),
             until: now.plus_ms(reply_timeout_ms.into()),
             replies: quorum.ids().map(|_| None).collect(),
             outcome: None,
             is_timed_out: false,
             request: Some(Request { endpoints: quorum.all(), round: Round::default(), action }),
         }
+    }
+
+    /// The same question in the next round, if it has failed and a change of the roster has cost it a reply. Each endpoint
+    /// reports that change once. A start is not recorded again here: its caller knows whether that still helps.
+    #[must_use]
+    pub fn repeated(&self, now: Moment, reply_timeout_ms: u32) -> Option<Self> {
+        let quorum = self.tally.quorum();
+        let is_spoiled = self.outcome == Some(false) && self.replies.contains(&Some(Reply::Contradicted));
+        let may_repeat =
+            self.round.0 < quorum.all().len() && !matches!(self.question, Question::RecordStart { .. });
+        (is_spoiled && may_repeat && !self.is_timed_out).then(|| {
+            let (round, first) = (self.round.next(), Self::new(quorum, now, reply_timeout_ms, self.question));
+            Self { round, request: first.request.map(|request| Request { round, ..request }), ..first }
+        })
+    }
+
+    /// The round whose replies count.
+    #[must_use]
+    pub const fn round(&self) -> Round {
+        self.round
     }
 
     /// Whether a majority said yes. `None` while the question is undecided.

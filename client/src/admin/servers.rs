@@ -159,7 +159,7 @@ impl Servers {
             }));
             match (calls.next().await, carrier.poll_timeout()) {
                 (Some((errand, reply)), _) => {
-                    carrier.handle_reply(self.clock.now(), errand, reply, membership)
+                    carrier.handle_reply(self.clock.now(), errand, reply, membership);
                 }
                 (None, Some(at)) if !carrier.is_stalled() => self.clock.sleep_until(at).await,
                 (None, _) => return,

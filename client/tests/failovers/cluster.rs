@@ -24,12 +24,12 @@ async fn a_lease_continues_through_a_planned_failover_and_a_killed_primary() {
     let [holder, rival] = clients(&cluster).await;
     let contest = Contest::begin(&holder, &rival).await;
     command(&cluster.nodes()[4], "CLUSTER FAILOVER");
-    await_successor(&holder, 1).await;
+    await_successor(&holder, 1, &cluster.nodes()[4]).await;
     contest.assert_held();
 
     // The URL names only this node.
     cluster.nodes_mut()[0].kill().unwrap();
-    await_successor(&holder, 0).await;
+    await_successor(&holder, 0, &cluster.nodes()[3]).await;
     contest.assert_held();
 
     // Only the two new primaries answer.
@@ -46,7 +46,7 @@ async fn a_lease_continues_while_a_slot_moves_away_and_back() {
     let contest = Contest::begin(&holder, &rival).await;
     for [from, to] in [[0, 3], [3, 0]] {
         cluster.nodes()[from].move_slot(5_460, &cluster.nodes()[to], 1, Duration::from_millis(100)).unwrap();
-        await_successor(&holder, 0).await;
+        await_successor(&holder, 0, &cluster.nodes()[to]).await;
         contest.assert_held();
     }
     assert_eq!(holder.metrics().endpoints_sharing_a_server(), 0);

@@ -83,7 +83,7 @@ async fn a_member_without_its_record_is_a_new_process() {
     let contest = Contest::begin(&holder, &rival).await;
     common::eventually("all three hold it", || contest.votes() == 3).await;
     command(&cluster.nodes()[0], "DEL lh:{41402}:member");
-    await_successor(&holder, 0).await;
+    await_successor(&holder, 0, &cluster.nodes()[0]).await;
     contest.hand_over().await;
 }
 

@@ -33,7 +33,7 @@ async fn one_waiter_gets_the_lease() {
     command(&old, "FAILOVER");
     old.await_following(&new).unwrap();
     address.set_target(new.port());
-    await_successor(&holder, 0).await;
+    await_successor(&holder, 0, &new).await;
     let other = common::connect(builder).await;
     wait_once(&holder, &other, &new, 1).await;
 

@@ -33,10 +33,12 @@ async fn quarantine(client: &Client, index: usize) -> Duration {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: make test-failovers"]
-async fn a_new_process_waits_for_the_locks_of_the_others_and_not_for_the_longest_ttl() {
+async fn a_new_process_without_pages_waits_for_the_locks_of_the_others_and_not_for_the_longest_ttl() {
     let (servers, builder) = start(|builder| builder).await;
     let client = common::connect(builder).await;
     let lease = client.lease("job").ttl(TTL_MAX / 2).acquire().await.unwrap();
+    common::eventually("all three hold it", || lease.votes() == 3).await;
+    common::stop_pages(servers.servers());
     library::load(&servers.servers()[0]);
     drop(lease.renew().await);
     let lasts = quarantine(&client, 0).await;
@@ -52,11 +54,12 @@ async fn an_idle_client_finds_the_successor_of_a_primary_that_keeps_its_connecti
     let [_, second, third] = servers.urls();
     let builder = builder([address.url(), second, third]);
     admin::declare_new(builder.clone().failovers(true)).await.unwrap();
-    let client = common::connect(builder).await;
+    let _idle = common::connect(builder).await;
     command(old, "FAILOVER");
     old.await_following(&new).unwrap();
+    // Only a client can confirm it.
+    probe(&new).unwrap_err();
     address.set_target(new.port());
-    quarantine(&client, 0).await;
     common::eventually("it votes", || probe(&new).is_ok()).await;
 }
 

@@ -147,7 +147,7 @@ async fn a_migration_that_is_called_off_loses_no_vote() {
 #[ignore = "slow: make test-failovers"]
 async fn a_migration_that_is_called_off_soon_after_an_upgrade_loses_no_vote() {
     let cluster = start_cluster(1, false, 1);
-    for (member, _, request) in votes(&cluster, library::released(16)).await {
+    for (member, _, request) in votes(&cluster, library::last_release()).await {
         upgrade(&cluster, &member).await;
         lose_all_but_the_record(&cluster, &member);
         assert_refuses(&member, &request);
@@ -159,7 +159,7 @@ async fn a_migration_that_is_called_off_soon_after_an_upgrade_loses_no_vote() {
 async fn a_member_that_has_lost_the_key_of_a_vote_around_an_upgrade_goes_into_quarantine() {
     let cluster = start_cluster(1, false, 1);
     // The first member loses its key before the library is replaced. The others lose theirs before their next call.
-    for (member, key, request) in votes(&cluster, library::released(16)).await {
+    for (member, key, request) in votes(&cluster, library::last_release()).await {
         lose(&cluster, SLOT, &key);
         upgrade(&cluster, &member).await;
         assert_eq!(member.run(&request), QUARANTINED, "{request} without {key}");
@@ -225,7 +225,8 @@ async fn a_lease_outlasts_two_upgrades_and_migrations_that_are_called_off() {
         }
         let refused = rival.lease("job").try_acquire().await.unwrap_err();
         assert!(refused.is_held(), "{refused}");
-        assert!(admin::members(&builder).await.unwrap().iter().all(|report| report.votes));
+        let reports = admin::members(&builder).await.unwrap();
+        assert!(reports.iter().all(|report| report.votes), "{reports:?}");
     }
     lease.renew().await.unwrap();
 }

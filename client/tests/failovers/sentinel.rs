@@ -14,7 +14,7 @@ const DOWN_AFTER: Duration = Duration::from_secs(3);
 #[ignore = "slow: make test-failovers"]
 async fn a_lease_continues_when_a_primary_dies_and_when_one_is_replaced_that_still_answers() {
     let mut primaries = RedisServers::start_with(support::options()).unwrap();
-    let _replicas = primaries.servers()[..2].iter().map(replica_of).collect::<Vec<_>>();
+    let replicas = primaries.servers()[..2].iter().map(replica_of).collect::<Vec<_>>();
     let services: Vec<_> = ["a", "b", "c"].into_iter().zip(primaries.servers()).collect();
     let sentinel = Sentinel::start(&services, DOWN_AFTER).unwrap();
     // The first Sentinel of each URL is down.
@@ -31,14 +31,14 @@ async fn a_lease_continues_when_a_primary_dies_and_when_one_is_replaced_that_sti
     let contest = Contest::begin(&holder, &rival).await;
 
     primaries.server(0).kill().unwrap();
-    await_successor(&holder, 0).await;
+    await_successor(&holder, 0, &replicas[0]).await;
     contest.assert_held();
 
     // The old primary keeps answering clients, and the Sentinel can no longer make it a replica.
     support::command(&primaries.servers()[1], "ACL SETUSER default -replicaof -slaveof -client|kill");
     common::eventually("the failover begins", || sentinel.command(&["SENTINEL", "FAILOVER", "b"]).is_ok())
         .await;
-    await_successor(&holder, 1).await;
+    await_successor(&holder, 1, &replicas[1]).await;
     assert!(primaries.servers()[1].is_primary());
 
     primaries.server(2).kill().unwrap();

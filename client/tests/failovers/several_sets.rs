@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use leasehold::internal::admin::{self, LeaseStanding};
-use leasehold::{AcquireError, Client, ClientBuilder, ConnectError, Lease, LeaseName, LossReason, OnUnknown};
+use leasehold::{
+    AcquireError, Client, ClientBuilder, ConnectError, EndpointState, Lease, LeaseName, LossReason, OnUnknown,
+};
 use leasehold_test_servers::{Data, RedisCluster};
 use tokio::time::{Instant, timeout};
 
 use crate::common;
-use crate::support::{self, PATIENCE, await_successor, builder, command, probe, start_cluster};
+use crate::support::{self, PATIENCE, await_state, await_successor, builder, command, probe, start_cluster};
 
 /// The primaries of the first set. The others have the second set, and the directory.
 pub(crate) const FIRST: [usize; 3] = [0, 2, 4];
@@ -130,9 +132,10 @@ async fn failovers_of_one_primary_at_a_time_end_no_lease() {
     let client = common::connect(builder).await;
     let both = one_in_each_set(&client).await;
     cluster.nodes_mut()[DIRECTORY[0]].kill().unwrap();
-    await_successor(&client, 0).await;
+    await_state(&client, 0, |state| *state != EndpointState::Ready).await;
+    await_state(&client, 0, |state| *state == EndpointState::Ready).await;
     command(&cluster.nodes()[6 + FIRST[0]], "CLUSTER FAILOVER");
-    await_successor(&client, 3).await;
+    await_successor(&client, 3, &cluster.nodes()[6 + FIRST[0]]).await;
     both.release().await.unwrap();
 }
 
@@ -142,6 +145,7 @@ async fn a_rolling_restart_that_waits_for_the_probe_ends_no_lease() {
     let (mut cluster, builder) = two_sets(false).await;
     let both = one_in_each_set(&common::connect(builder.clone()).await).await;
     for node in [FIRST[1], FIRST[2], DIRECTORY[0], DIRECTORY[1]] {
+        common::stop_pages(cluster.nodes());
         cluster.nodes_mut()[node].restart(Data::Discard).unwrap();
         let node = &cluster.nodes()[node];
         common::eventually("it waits", || probe(node).is_err_and(|said| said.contains("it votes in"))).await;

@@ -121,12 +121,12 @@ async fn a_lease_continues_while_one_member_after_the_other_fails_over() {
     command(&fixture.primaries.servers()[0], "FAILOVER");
     common::eventually("the replica is promoted", || fixture.replicas[0].is_primary()).await;
     fixture.ways.iter().for_each(|ways| ways[0].set_target(fixture.replicas[0].port()));
-    await_successor(&fixture.clients[0], 0).await;
+    await_successor(&fixture.clients[0], 0, &fixture.replicas[0]).await;
     contest.assert_held();
 
     fixture.primaries.server(1).kill().unwrap();
     (0..2).for_each(|client| fixture.redirect(client, 1));
-    await_successor(&fixture.clients[0], 1).await;
+    await_successor(&fixture.clients[0], 1, &fixture.replicas[1]).await;
 
     // Only the two new primaries are left.
     fixture.primaries.server(2).kill().unwrap();
@@ -181,6 +181,6 @@ async fn a_lease_outlasts_the_failover_of_a_cache_whose_replica_has_no_key_left(
         server.evict_all().unwrap();
     }
     (0..2).for_each(|client| fixture.redirect(client, 0));
-    await_successor(&fixture.clients[0], 0).await;
+    await_successor(&fixture.clients[0], 0, &fixture.replicas[0]).await;
     contest.hand_over().await;
 }

@@ -77,10 +77,24 @@ pub(crate) async fn await_state(client: &Client, index: usize, is_wanted: impl F
     }
 }
 
-/// Waits until an endpoint's new process has begun its quarantine, and then until it votes.
-pub(crate) async fn await_successor(client: &Client, index: usize) {
-    await_state(client, index, |state| matches!(state, EndpointState::Quarantined { .. })).await;
-    await_state(client, index, |state| *state == EndpointState::Ready).await;
+/// Waits until the client counts the votes of an endpoint's new process, which is on `successor`.
+pub(crate) async fn await_successor(client: &Client, index: usize, successor: &Server) {
+    let begun = std::time::Instant::now();
+    // The first lock there may be a copy, which another client has carried.
+    let mut locks_seen = 0;
+    while locks_seen < 2 {
+        assert!(begun.elapsed() < PATIENCE, "endpoint {index} of {:?}", client.endpoints());
+        let name = format!("probe:{}", begun.elapsed().as_millis());
+        if let Ok(lease) = client.lease(&name).try_acquire().await {
+            drop(lease.renew().await);
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            let is_ready = client.endpoints()[index].state == EndpointState::Ready;
+            let is_probe = |lock: &String| lock.ends_with(&name);
+            let has_lock = || successor.is_primary() && crate::common::locks(successor).iter().any(is_probe);
+            locks_seen += u32::from(is_ready && has_lock());
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 /// One client holds a lease, and another waits for it.

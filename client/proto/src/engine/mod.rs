@@ -445,7 +445,11 @@ impl Engine {
                 ReplyTo::Attempt(id) => acquisitions.handle_reply(cx, leases, id, delivery),
                 ReplyTo::Lease(id) => leases.handle_reply(cx, id, &delivery),
                 ReplyTo::Validation(id) => {
-                    validations.drive(cx, id, |one| one.handle_reply(delivery.endpoint, delivery.reply));
+                    validations.drive(cx, id, |one| {
+                        if one.round() == delivery.round {
+                            one.handle_reply(delivery.endpoint, delivery.reply);
+                        }
+                    });
                 }
                 ReplyTo::Nobody => {}
             }

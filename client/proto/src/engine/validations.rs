@@ -13,14 +13,20 @@ use crate::fence::OwnerId;
 use crate::name::{LeaseName, marked};
 use crate::time::Moment;
 use crate::validation::{Question, Validation};
-use crate::wire::operation::Reply;
 
-/// The undecided questions, each with its timer.
+/// An undecided question.
+#[derive(Debug)]
+struct Pending {
+    machine: Validation,
+    lane: Lane,
+    subject: Subject,
+    timer: Option<Moment>,
+}
+
+/// The undecided questions.
 #[derive(Debug, Default)]
 pub(super) struct Validations {
-    pending: BTreeMap<QuestionId, (Validation, Option<Moment>)>,
-    /// The questions about jobs that may still be repeated.
-    repeatable: BTreeMap<QuestionId, (Subject, Question)>,
+    pending: BTreeMap<QuestionId, Pending>,
     /// It gets the outcomes of its own questions.
     pub(super) directory: Directory,
 }
@@ -39,7 +45,7 @@ impl Validations {
         question: Question,
     ) {
         match lease {
-            Some(subject) => self.ask(cx, Lane::Holder, subject, QuestionId::Caller(id), question),
+            Some(subject) => self.ask(cx, Lane::Holder, subject.clone(), QuestionId::Caller(id), question),
             None => cx.events.push_back(Event::Validated { validation: id, outcome: Err(Vec::new()) }),
         }
     }
@@ -54,11 +60,13 @@ impl Validations {
     ) {
         let owner = OwnerId::of(cx.params.client, cx.stamps.next_random());
         let timeout_ms = cx.params.request_timeout_ms;
-        let subject = Subject { name, owner, ttl_ms: timeout_ms, timeout_ms };
-        self.ask(cx, Lane::Acquisition, &subject, id, question);
-        if matches!(question, Question::MayStart { .. } | Question::Doubts { .. }) && self.contains(id) {
-            self.repeatable.insert(id, (subject, question));
-        }
+        self.ask(
+            cx,
+            Lane::Acquisition,
+            Subject { name, owner, ttl_ms: timeout_ms, timeout_ms },
+            id,
+            question,
+        );
     }
 
     pub(super) fn ask_whether_voting(&mut self, cx: &mut Context, id: QuestionId) {
@@ -71,19 +79,18 @@ impl Validations {
         self.ask_whether_voting(cx, QuestionId::Permit(request));
     }
 
-    fn ask(&mut self, cx: &mut Context, lane: Lane, subject: &Subject, id: QuestionId, question: Question) {
+    fn ask(&mut self, cx: &mut Context, lane: Lane, subject: Subject, id: QuestionId, question: Question) {
         let timeout_ms = timing::vote_timeout_ms(subject.timeout_ms);
         let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
-        let mut machine = Validation::new(cx.links.quorum(), sent_by, timeout_ms, question);
-        if let Some(request) = machine.poll_request() {
-            cx.links.enqueue(sent_by, ReplyTo::Validation(id), lane, subject, request);
-        }
-        self.pending.insert(id, (machine, None));
+        let machine = Validation::new(cx.links.quorum(), sent_by, timeout_ms, question);
+        self.pending.insert(id, Pending { machine, lane, subject, timer: None });
         self.drive(cx, id, |_| {});
     }
 
     pub(super) fn handle_timeout(&mut self, cx: &mut Context, id: QuestionId) {
-        let Some((machine, timer)) = self.pending.get_mut(&id).expected(&mut cx.events) else { return };
+        let Some(Pending { machine, timer, .. }) = self.pending.get_mut(&id).expected(&mut cx.events) else {
+            return;
+        };
         *timer = None;
         machine.handle_timeout(cx.now);
         self.drive(cx, id, |_| {});
@@ -92,20 +99,22 @@ impl Validations {
     /// Passes an input to a question's state machine, and reports its outcome.
     pub(super) fn drive(&mut self, cx: &mut Context, id: QuestionId, input: impl FnOnce(&mut Validation)) {
         // A majority may have decided it.
-        let Some((machine, timer)) = self.pending.get_mut(&id) else { return };
+        let Some(Pending { machine, lane, subject, timer }) = self.pending.get_mut(&id) else { return };
+        let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
+        if let Some(request) = machine.poll_request() {
+            cx.links.enqueue(sent_by, ReplyTo::Validation(id), *lane, subject, request);
+        }
         input(machine);
         if machine.has_found_start() {
             machine.shorten(cx.now.plus_ns(cx.timing.answer_time_ns(cx.links.distances().latency())));
         }
         cx.timers.set(Timer::Validation(id), timer, machine.poll_timeout());
         let Some(is_yes) = machine.outcome() else { return };
-        let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
-        if let Some((subject, question)) = self.repeatable.remove(&id)
-            && !is_yes
-            && is_spoiled(replies)
-        {
-            return self.ask(cx, Lane::Acquisition, &subject, id, question);
+        if let Some(next) = machine.repeated(sent_by, timing::vote_timeout_ms(subject.timeout_ms)) {
+            *machine = next;
+            return self.drive(cx, id, |_| {});
         }
+        let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
         let outcome = if is_yes {
             Ok(())
         } else {
@@ -117,13 +126,6 @@ impl Validations {
         }
         self.pending.remove(&id);
     }
-}
-
-/// Whether a change of the roster has cost a reply. The new process's doubt would then decide, and skip the job. No reply may
-/// still be on its way, because it would count for the repeated question.
-fn is_spoiled(replies: &[Option<Reply>]) -> bool {
-    replies.contains(&Some(Reply::Contradicted))
-        && !replies.iter().any(|reply| matches!(reply, None | Some(Reply::Unknown(_))))
 }
 
 #[cfg(test)]

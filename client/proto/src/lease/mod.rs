@@ -481,7 +481,9 @@ impl HeldLease {
 
     /// Stops waiting for replies. Whoever waits for a renewal must learn that it failed.
     fn give_up_rounds(&mut self) {
-        if let Some(newest) = std::mem::take(&mut self.rounds).pop_back().filter(ActiveRound::is_open) {
+        let is_awaited =
+            |round: &ActiveRound| round.is_open() || round.is_contradicted && round.is_unconfirmed();
+        if let Some(newest) = std::mem::take(&mut self.rounds).pop_back().filter(is_awaited) {
             self.events.push_back(LeaseEvent::RenewalFailed { t0: newest.t0 });
         }
     }

@@ -64,6 +64,10 @@ impl HeldLease {
         match (progress, active.purpose) {
             (Progress::Taken, _) => self.lose(LossReason::Taken),
             (Progress::Carried, Purpose::Renew | Purpose::Grace) => self.carry(active),
+            // The next round has the new roster, and tells a caller who waits for this one.
+            (Progress::Failed, Purpose::Renew) if newest && active.is_contradicted => {
+                self.renewal.bring_forward(active.t0);
+            }
             // A round that a newer one has replaced has the newer one's outcome. It may fail only because its requests
             // were replaced in the queue.
             (Progress::Failed, Purpose::Renew | Purpose::Grace) if newest => {

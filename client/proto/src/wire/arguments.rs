@@ -138,7 +138,7 @@ impl Arguments {
                 arguments.push(set.to_string().as_bytes());
             }
             JoinRequest::Locate { id, process, address } => {
-                arguments.push_words([&"locate", id, process, &Encoded(address)])
+                arguments.push_words([&"locate", id, process, &Encoded(address)]);
             }
             JoinRequest::Replace { set, member, generation } => {
                 arguments.push_words([&"replace", set, &member.id, generation, &Encoded(&member.address)]);

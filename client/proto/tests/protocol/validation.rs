@@ -58,3 +58,18 @@ fn silence_is_no_confirmation() {
     assert_eq!(validation.outcome(), Some(false));
     assert_eq!(validation.replies(), [Some(granted(7)), None, None]);
 }
+
+#[test]
+fn only_a_question_that_a_new_roster_has_spoiled_is_repeated_and_not_for_ever() {
+    for (reply, repeats) in [(Reply::Contradicted, 3), (Reply::Missing, 0)] {
+        let answered = |mut validation: Validation| {
+            validation.handle_reply(id(0), reply.clone());
+            validation.handle_reply(id(1), quarantined());
+            validation
+        };
+        let next = |last: &Validation| last.repeated(T0, 400).map(answered);
+        let rounds = std::iter::successors(Some(answered(asked())), next).skip(1).take(9);
+        let rounds = Vec::from_iter(rounds.map(|mut repeated| repeated.poll_request().unwrap().round.0));
+        assert_eq!(rounds, Vec::from_iter(1..=repeats));
+    }
+}

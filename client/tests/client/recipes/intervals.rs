@@ -213,9 +213,10 @@ async fn a_skipped_job_is_told_the_one_cause_and_its_end() {
     assert_eq!(doubt(&machine).await, (restarted.to_owned(), 40, false));
     sleep(41 * MINUTE).await;
 
+    // With both others, it would catch up.
+    endpoints.servers()[0].disconnect();
     endpoints.servers()[1].restart();
     sleep(MINUTE).await;
-    endpoints.servers()[0].disconnect();
     let (cause, ..) = doubt(&machine).await;
     assert_eq!(
         cause,
