@@ -19,13 +19,15 @@ use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, ExitCode, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use leasehold::internal::admin;
 use leasehold::{Client, LeaseName};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_released::{CLUSTER, SENTINEL, start_set};
-use leasehold_test_servers::{Discovery, Fsync, Persistence, PostgresServer, RedisServers, ServerOptions};
+use leasehold_test_servers::{
+    Data, Discovery, Fsync, Persistence, PostgresServer, RedisServers, Server, ServerOptions,
+};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -98,6 +100,7 @@ impl Drop for Instance {
 /// What the servers of a rollout do with their keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Memory {
+    /// In each phase, one server after the other restarts.
     Kept,
     /// They are caches, on which the new library is loaded first. Whenever an instance has worked, all keys are gone.
     Evicted,
@@ -115,13 +118,38 @@ fn run_task(programs: &Path, task: &str, urls: &[String], database: &str) -> Out
     if status.success() { Ok(()) } else { Err(format!("{task} failed").into()) }
 }
 
+fn check_rights(server: &Server) -> Outcome {
+    let denied = server.command(&["ACL", "LOG"])?.to_string();
+    if denied != "[]" {
+        return Err(format!("the released access control list forbids something: {denied}").into());
+    }
+    Ok(())
+}
+
+/// Restarts a server without its data. Returns how long it took to vote again.
+fn restart(server: &mut Server) -> Result<Duration, Box<dyn Error>> {
+    check_rights(server)?;
+    server.restart(Data::Discard)?;
+    let begun = Instant::now();
+    loop {
+        match server.ask("FCALL lh_ready 0 lh@0") {
+            Ok(reply) if reply == "ready" => return Ok(begun.elapsed()),
+            reply if begun.elapsed() > Duration::from_secs(90) => {
+                return Err(format!("a restarted server does not vote: {reply:?}").into());
+            }
+            _ => sleep(Duration::from_millis(20)),
+        }
+    }
+}
+
 fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
     let rules = with_released_users();
     let rules = if memory == Memory::Evicted { rules.cache() } else { rules };
-    let (servers, database) = (RedisServers::start_with(rules)?, PostgresServer::start()?);
-    let sql = |programs, task| run_task(programs, task, &servers.urls(), &database.url());
-    let caches = || servers.servers().iter().filter(|_| memory == Memory::Evicted);
-    for server in caches() {
+    let (mut servers, database) = (RedisServers::start_with(rules)?, PostgresServer::start()?);
+    let urls = servers.urls();
+    let sql = |programs, task| run_task(programs, task, &urls, &database.url());
+    let caches = if memory == Memory::Evicted { 3 } else { 0 };
+    for server in &servers.servers()[..caches] {
         server.command(&["FUNCTION", "LOAD", LIBRARY])?;
     }
     sql(old, "create")?;
@@ -138,27 +166,22 @@ fn rollout(old: &Path, new: &Path, memory: Memory) -> Outcome {
         ("new", new),
     ];
     for (place, (version, programs)) in versions.into_iter().enumerate() {
-        running.push(Instance::start(
-            programs,
-            &format!("{version}-{place}"),
-            &servers.urls(),
-            &database.url(),
-        )?);
+        running.push(Instance::start(programs, &format!("{version}-{place}"), &urls, &database.url())?);
         for instance in &mut running {
             instance.work(50)?;
-            caches().try_for_each(|server| server.ask("FLUSHALL").map(drop))?;
+            servers.servers()[..caches].iter().try_for_each(|server| server.ask("FLUSHALL").map(drop))?;
         }
         if running.len() > 2 {
             running.remove(0).end()?;
         }
-    }
-    running.into_iter().try_for_each(Instance::end)?;
-    for server in servers.servers() {
-        let denied = server.command(&["ACL", "LOG"])?.to_string();
-        if denied != "[]" {
-            return Err(format!("the released access control list forbids something: {denied}").into());
+        for index in caches..3 {
+            let pause = restart(servers.server(index))?;
+            let names = Vec::from_iter(running.iter().map(|instance| instance.name.as_str()));
+            println!("beside {}, server {index} voted {pause:.1?} after its restart", names.join(" and "));
         }
     }
+    running.into_iter().try_for_each(Instance::end)?;
+    servers.servers().iter().try_for_each(check_rights)?;
     sql(new, "check")?;
     sql(old, "check")?;
     println!(

@@ -23,6 +23,19 @@ struct Pending {
     timer: Option<Moment>,
 }
 
+impl Pending {
+    /// Sends the question, at first and whenever it is to be repeated.
+    fn send(&mut self, cx: &mut Context, id: QuestionId) {
+        let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
+        if let Some(next) = self.machine.repeated(sent_by, timing::vote_timeout_ms(self.subject.timeout_ms)) {
+            self.machine = next;
+        }
+        if let Some(request) = self.machine.poll_request() {
+            cx.links.enqueue(sent_by, ReplyTo::Validation(id), self.lane, &self.subject, request);
+        }
+    }
+}
+
 /// The undecided questions.
 #[derive(Debug, Default)]
 pub(super) struct Validations {
@@ -99,21 +112,15 @@ impl Validations {
     /// Passes an input to a question's state machine, and reports its outcome.
     pub(super) fn drive(&mut self, cx: &mut Context, id: QuestionId, input: impl FnOnce(&mut Validation)) {
         // A majority may have decided it.
-        let Some(Pending { machine, lane, subject, timer }) = self.pending.get_mut(&id) else { return };
-        let sent_by = cx.links.needs_dials_until(cx.now).unwrap_or(cx.now);
-        if let Some(request) = machine.poll_request() {
-            cx.links.enqueue(sent_by, ReplyTo::Validation(id), *lane, subject, request);
-        }
-        input(machine);
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        input(&mut pending.machine);
+        pending.send(cx, id);
+        let Pending { machine, timer, .. } = pending;
         if machine.has_found_start() {
             machine.shorten(cx.now.plus_ns(cx.timing.answer_time_ns(cx.links.distances().latency())));
         }
         cx.timers.set(Timer::Validation(id), timer, machine.poll_timeout());
         let Some(is_yes) = machine.outcome() else { return };
-        if let Some(next) = machine.repeated(sent_by, timing::vote_timeout_ms(subject.timeout_ms)) {
-            *machine = next;
-            return self.drive(cx, id, |_| {});
-        }
         let (replies, is_timed_out) = (machine.replies(), machine.is_timed_out());
         let outcome = if is_yes {
             Ok(())

@@ -61,7 +61,7 @@ async fn a_copied_data_folder_gives_no_second_vote() {
     };
     assert!(second_holder.is_none() || !held.is_valid(), "two hold it: {held:?} {second_holder:?}");
     second.resume().unwrap();
-    old.lease("other").wait(TTL * 5).acquire().await.unwrap();
+    drop(old.lease("other").wait(TTL * 5).acquire().await.unwrap());
 }
 
 /// The address now leads to the new process, while connections to the old one last for some time. Nobody may
