@@ -166,7 +166,7 @@ groups:
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdendpointquarantined
 
       - alert: LeaseholdEndpointUnstable
-        # The endpoint always returns before it counts as lost. It does not vote for half a minute after each restart.
+        # The endpoint always returns before it counts as lost. It does not vote while it starts, or in a quarantine.
         expr: |
           avg by (job, endpoint, exported_endpoint) (avg_over_time(leasehold_endpoint_state{state="ready"}[10m])) < 0.8
           and max by (job, endpoint, exported_endpoint) (changes(leasehold_endpoint_state{state="ready"}[10m])) >= 4

@@ -44,10 +44,12 @@ fn left_ms(server: &Server, key: &str) -> i64 {
 fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
     let (mut servers, urls) = started(ServerOptions::default());
     assert!(servers.servers().iter().all(|server| left_ms(server, "started:payout") > 0));
-    for index in 0..3 {
+    let first_left_ms = left_ms(&servers.servers()[0], "started:payout");
+    let copied = [0, 1, 2].map(|index| {
         servers.server(index).restart(Data::Discard).unwrap();
         run("doctor --wait", &urls);
-    }
+        std::time::Instant::now()
+    });
     assert_both_are_refused(&urls);
     let status = run("status payout", &urls);
     assert!(
@@ -55,7 +57,9 @@ fn a_start_reaches_every_server_and_outlasts_restarts_without_persistence() {
             && ["in 1 day at", "in 23 h"].iter().any(|time| status.contains(time)),
         "{status}"
     );
-    assert!(left_ms(&servers.servers()[0], "started:payout") < 86_400_000 - 15_000);
+    // Neither a copy nor a refused call begins the interval anew.
+    let passed_ms = i64::try_from(copied[0].elapsed().as_millis()).unwrap();
+    assert!(left_ms(&servers.servers()[0], "started:payout") <= first_left_ms - passed_ms);
 }
 
 #[test]

@@ -427,18 +427,19 @@ impl MemoryServer {
         lock(&self.process).refusal = None;
     }
 
-    /// Restarts the server with all its data. It cannot know that the data is complete, so it goes into
-    /// quarantine.
+    /// Restarts the server with all its data. It cannot know that the data is complete, so it votes only after it has caught
+    /// up with both other servers, or after a quarantine.
     pub fn restart(&self) {
         self.restart_as(Store::restart);
     }
 
-    /// Restarts the server without its data. It forgets all votes and goes into quarantine.
+    /// Restarts the server without its data. It forgets all votes, and returns as after [`restart`](Self::restart).
     pub fn restart_empty(&self) {
         self.restart_as(Store::restart_empty);
     }
 
-    /// Restarts the server with the data of a snapshot. It forgets all later votes and goes into quarantine.
+    /// Restarts the server with the data of a snapshot. It forgets all later votes, and returns as after
+    /// [`restart`](Self::restart).
     pub fn restart_from(&self, earlier: &Snapshot) {
         self.restart_as(|store, incarnation| store.restart_from(&earlier.0, incarnation));
     }

@@ -215,7 +215,7 @@ class Client:
             return False
 
     def wait_until_ready(self, timeout: Seconds = 60) -> None:
-        """Waits until a majority of the servers votes. New or restarted servers take up to 31 s.
+        """Waits until a majority of the servers votes. New servers, or two that restart together, take up to 31 s.
 
         Raises `NoQuorum` with each server's reason, early if an operator must act first.
         """

@@ -47,6 +47,7 @@ async fn a_database_that_is_swapped_back() {
     let (servers, client) = common::connected().await;
     let (held, second) =
         (common::held(&client, "long", Duration::from_secs(30)).await, &servers.servers()[1]);
+    common::stop_pages(servers.servers());
     second.ask("SWAPDB 0 1").unwrap();
     held.renew().await.unwrap();
     common::eventually("it has written a new record", || second.says("EXISTS lh:member", "1")).await;

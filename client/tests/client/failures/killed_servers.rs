@@ -62,6 +62,7 @@ async fn a_waiting_acquisition_succeeds_once_the_majority_is_back() {
 async fn servers_that_restart_with_their_data_are_admitted_again_without_help() {
     let mut servers = common::lasting_servers_with_ttl(Duration::from_secs(2)).await;
     let client = common::client(&servers).await;
+    common::stop_pages(servers.servers());
     servers.server(0).restart(Data::Keep).unwrap();
     let quarantined = || matches!(client.endpoints()[0].state, EndpointState::Quarantined { .. });
     common::eventually("the client has noticed by itself", quarantined).await;
@@ -74,6 +75,16 @@ async fn servers_that_restart_with_their_data_are_admitted_again_without_help() 
     let lease = common::soon("a lease", client.lease("job").acquire()).await.unwrap();
     assert_eq!(lease.votes(), 2);
     assert!(common::lock_value(&servers.servers()[0], "job").is_some(), "the restarted one voted");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_has_known_a_dead_member_counts_a_server_that_restarts_meanwhile() {
+    let mut servers = common::lasting_servers_with_ttl(Duration::from_secs(2)).await;
+    let client = common::client(&servers).await;
+    servers.server(0).kill().unwrap();
+    servers.server(1).restart(Data::Keep).unwrap();
+    let lease = client.lease("job").wait(Duration::from_secs(20)).acquire().await.unwrap();
+    assert_eq!(lease.votes(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ async fn killed() {
     fixture.goes_on().await;
     assert!(matches!(fixture.state(), EndpointState::Unreachable { .. }), "{:?}", fixture.client);
     fixture.servers.server(STRUCK).restart(Data::Keep).unwrap();
-    becomes(&fixture, "it is admitted again", is_quarantined).await;
+    becomes(&fixture, "it is admitted again", |state| *state == EndpointState::Ready).await;
     fixture.servers.server(STRUCK).kill().unwrap();
     becomes(&fixture, "it is missed", |state| matches!(state, EndpointState::Unreachable { .. })).await;
     fixture.says(&GONE).await;
@@ -156,7 +156,7 @@ async fn refusing_connections_from_the_start() {
     let state = fixture.state();
     assert!(state.to_string().contains("refused"), "{urls:?}: {state}");
     fixture.servers.server(STRUCK).restart(Data::Discard).unwrap();
-    becomes(&fixture, "it is admitted once it is there", is_quarantined).await;
+    becomes(&fixture, "it is admitted once it is there", |state| *state == EndpointState::Ready).await;
     fixture.nothing_is_lost();
 }
 

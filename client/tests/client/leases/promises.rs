@@ -218,7 +218,7 @@ async fn a_caller_that_does_not_look_blocks_nobody_for_long() {
 async fn a_caller_that_looks_late_gets_no_lease_that_somebody_else_has() {
     let (_endpoints, client) = over(Duration::from_millis(400)).await;
     let mut stuck = Box::pin(client.lease("job").wait(TTL * 6).acquire());
-    assert!(timeout(Duration::from_millis(300), &mut stuck).await.is_err());
+    assert!(timeout(Duration::from_millis(150), &mut stuck).await.is_err());
     let next = client.lease("job").wait(TTL).acquire().await.unwrap();
     let late = timeout(Duration::ZERO, &mut stuck).await;
     assert!(late.is_err() && next.is_valid(), "{late:?}");

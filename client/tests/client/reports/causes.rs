@@ -121,14 +121,21 @@ async fn each_endpoint_has_the_kind_of_its_reason_whatever_its_words_are() {
     client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
     endpoints.servers()[0].refuse("granted in quarantine (while recording the start)");
     endpoints.servers()[1].disconnect();
-    let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
-    let AcquireError::NoQuorum { endpoints, start_may_count: false, .. } = &error else { panic!("{error}") };
-    let kinds = Vec::from_iter(endpoints.0.iter().map(|endpoint| endpoint.kind));
-    assert_eq!(kinds[1..], [ReasonKind::Unanswered, ReasonKind::Quarantined], "{error}");
-    assert!(
-        !error.to_string().contains("Wait for longer") && !error.to_string().contains("may count"),
-        "{error}"
-    );
+    // Two answers decide, so each of the other two servers is the faster one once.
+    for (fast, slow) in [(0, 2), (2, 0)] {
+        let delay = Duration::from_millis(50);
+        endpoints.servers()[fast].set_latency(Duration::ZERO..=Duration::ZERO);
+        endpoints.servers()[slow].set_latency(delay..=delay);
+        let error = client.lease("job").wait(Duration::from_secs(1)).acquire().await.unwrap_err();
+        let AcquireError::NoQuorum { endpoints, start_may_count: false, .. } = &error else {
+            panic!("{error}")
+        };
+        let text = error.to_string();
+        assert_eq!(endpoints.0[1].kind, ReasonKind::Unanswered, "{text}");
+        assert_eq!(endpoints.0[fast].kind == ReasonKind::Quarantined, fast == 2, "{text}");
+        assert!(fast == 2 || text.contains("granted in quarantine"), "{text}");
+        assert!(!text.contains("Wait for longer") && !text.contains("may count"), "{text}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

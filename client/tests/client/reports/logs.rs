@@ -15,6 +15,7 @@ async fn one_line_for_each_change_of_an_endpoints_state_with_its_reason() {
     let ready = || log.about(&servers.servers()[0]).iter().filter(|line| line.contains("is ready")).count();
     common::eventually("the client has said that it is ready", || ready() == 1).await;
     let before = log.about(&servers.servers()[0]).len();
+    common::stop_pages(servers.servers());
     servers.server(0).restart(Data::Keep).unwrap();
     let lines = || log.about(&servers.servers()[0]).split_off(before);
     let (begun, mut attempts) = (Instant::now(), 0);

@@ -183,7 +183,13 @@ impl Membership {
             group
         };
         let rank = |group: &Vec<&Confirmed>| {
-            (Reverse(group.len()), (!record.failovers).then(|| self.doubts(record, group)))
+            // The last reply of a member that is down must not keep out a process that the others have accepted.
+            let answering = group.iter().filter(|process| self.answers(process.endpoint)).count();
+            (
+                answering <= record.members.len() / 2,
+                Reverse(group.len()),
+                (!record.failovers).then(|| self.doubts(record, group)),
+            )
         };
         all.iter().map(group_of).min_by_key(rank).into_iter().flatten().cloned().collect()
     }
