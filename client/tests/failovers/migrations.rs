@@ -30,11 +30,16 @@ fn patient(cluster: &RedisCluster) -> ClientBuilder {
 fn lose(cluster: &RedisCluster, slot: u16, key: &str) {
     let [source, .., target] = cluster.nodes() else { unreachable!() };
     command(target, &format!("CLUSTER SETSLOT {slot} IMPORTING {}", command(source, "CLUSTER MYID")));
-    command(source, &format!("CLUSTER SETSLOT {slot} MIGRATING {}", command(target, "CLUSTER MYID")));
-    assert_eq!(command(source, &format!("MIGRATE 127.0.0.1 {} {key} 0 5000 REPLACE", target.port())), "OK");
-    for node in [source, target] {
-        command(node, &format!("CLUSTER SETSLOT {slot} STABLE"));
-    }
+    // The node runs these without a call in between. A client's idle check would see the migration, and begin a quarantine.
+    let (id, port) = (command(target, "CLUSTER MYID"), target.port());
+    let steps = format!(
+        "CLUSTER SETSLOT {slot} MIGRATING {id}\r\nMIGRATE 127.0.0.1 {port} {key} 0 5000 REPLACE\r\n\
+         CLUSTER SETSLOT {slot} STABLE\r\nQUIT\r\n"
+    );
+    let mut connection = TcpStream::connect(("127.0.0.1", source.port())).unwrap();
+    connection.write_all(steps.as_bytes()).unwrap();
+    assert_eq!(std::io::read_to_string(connection).unwrap(), "+OK\r\n".repeat(4), "{key}");
+    command(target, &format!("CLUSTER SETSLOT {slot} STABLE"));
 }
 
 /// Does the same with every key of the first member, except its record.
