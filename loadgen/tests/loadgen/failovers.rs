@@ -36,7 +36,7 @@ fn set_nx_grants_twice_when_a_replica_was_behind() {
 /// Nodes 0 and 1 reach only the old primary and member 1. The others reach the new primary, and those in `without_member_1`
 /// only member 2 besides. So each side would have a majority without rosters. The split outlasts the new primary's
 /// quarantine of 31 s, which would hide that.
-fn assert_safe_in_a_split(without_member_1: &str, refusal: &str) {
+fn assert_safe_in_a_split(without_member_1: &str) {
     let when = r#"start = "500ms", length = "39s""#;
     let faults = format!(
         r#"{{ kind = "failover", nodes = [0, 1], endpoints = [0], lag = "500ms", {when} }},
@@ -46,19 +46,20 @@ fn assert_safe_in_a_split(without_member_1: &str, refusal: &str) {
     let run = run_for("40s", "--wait 0s", &faults);
     assert!(run.seen("exposure") > 0);
     run.assert_safe();
+    let refusal = "votes only after the other members have given up the old one";
     assert!(run.json.to_string().contains(refusal), "{}", run.json);
 }
 
 #[test]
 #[ignore = "trial: make trials"]
 fn leasehold_grants_nothing_twice_when_some_nodes_keep_the_old_primary() {
-    assert_safe_in_a_split("[2]", "the old one may have granted leases");
+    assert_safe_in_a_split("[2]");
 }
 
 #[test]
 #[ignore = "trial: make trials"]
 fn leasehold_grants_nothing_twice_when_a_member_never_hears_of_the_new_primary() {
-    assert_safe_in_a_split("[2, 3]", "votes only after every member has given up the old one");
+    assert_safe_in_a_split("[2, 3]");
 }
 
 #[test]
