@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use leasehold::internal::admin;
 use leasehold::{Client, ClientBuilder};
 use leasehold_proto::LeaseName;
