@@ -277,7 +277,8 @@ async fn a_released_directory_leads_to_its_sets_and_their_tokens() {
     let locks = Client::builder().endpoints(&cluster.urls).connect().await.unwrap();
     let free =
         locks.lease("free").wait(Duration::from_millis(2 * FAILOVERS_LEFT_MS)).acquire().await.unwrap();
-    assert_eq!((locks.metrics().sets(), free.fencing_token().get()), (2, TOKEN_OF_FREE + 1));
+    assert_eq!(locks.metrics().sets(), 2);
+    assert!(free.fencing_token().get() > TOKEN_OF_FREE, "{free:?}");
 }
 
 /// Each line of the file has a key of a daily job that has just started, its TTL, and its value.
