@@ -20,8 +20,8 @@ fn callers_with_seniority_and_several_names_leave_no_name_idle_and_break_no_othe
 /// A server that has hung knows only the earlier process of another. The client keeps its releases for that one back.
 #[test]
 fn a_release_may_wait_while_its_endpoint_is_asked_again() {
-    let plan = Plan::draw_from(Some(Bias::Recipes), 9);
-    assert_eq!(plan.terms.ttl_ms_low, 1_023, "this seed draws another plan");
+    let plan = Plan::draw_from(Some(Bias::Recipes), 45);
+    assert_eq!(plan.terms.ttl_ms_low, 3_542, "this seed draws another plan");
     let outcome = simulate(&plan, Options::default());
     assert_eq!(outcome.violations, []);
     assert!(outcome.situations.contains(&Situation::ReleaseKeptBack));

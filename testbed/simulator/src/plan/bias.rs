@@ -122,7 +122,7 @@ pub enum Bias {
     OldProcessAskedLate,
     /// Two members have drawn tokens far ahead of the third one's. One restarts empty while the other is asked to raise a token.
     TokensAhead,
-    /// Two members get new processes in turn, and one host keeps reaching both old ones.
+    /// Two members get new processes in turn, and one host keeps reaching only the old ones.
     OldProcessesStay,
     /// A holder renews with an old process and a member that has missed the new one. That member then serves no pages.
     MemberAnswersLate,

@@ -151,8 +151,8 @@ impl Plan {
         self.set_delay(dice.between(100, 2 * MS), dice.between(100, 500));
         self.set_work(100 * MS, 300 * MS);
         self.hosts.truncate(2);
-        let mut at_us = 0;
-        for endpoint in shuffled(dice).into_iter().take(2) {
+        let (mut at_us, [a, b, c]) = (0, shuffled(dice));
+        for endpoint in [a, b] {
             at_us += dice.between(2 * S, 4 * S);
             self.add_fault(
                 FaultKind::Split { endpoint, lag_ms: 1, hosts: 1 << HOLDER, returns: false },
@@ -160,6 +160,8 @@ impl Plan {
                 20 * S,
             );
         }
+        // The third member's word would keep the old processes out too.
+        self.cut(1 << HOLDER, 1 << c, Direction::Both, at_us, 20 * S);
     }
 
     /// The old process stops before the new one's quarantine ends, because `docs/guarantees.md` promises nothing otherwise.
