@@ -77,7 +77,7 @@ async fn waiting_set() -> (RedisServers, Client) {
     servers.server(2).kill().unwrap();
     library::load(&servers.servers()[1]);
     let gone = format!(
-        "reach 127.0.0.1:{}; once it is off for good, start an empty server",
+        "reach 127.0.0.1:{}; once it is off for good, replace it by an empty server",
         servers.servers()[2].port()
     );
     await_state(&client, 1, |state| state.to_string().contains(&gone)).await;

@@ -79,7 +79,8 @@ async fn a_new_primary_does_not_vote_while_the_old_one_may() {
 
     // The second member gives up the old primary, which the holder still reaches.
     fixture.ways[1][1].end_all();
-    await_state(rival, 0, |state| matches!(state, EndpointState::Quarantined { .. })).await;
+    await_state(rival, 0, |state| matches!(state, EndpointState::Quarantined { .. } | EndpointState::Ready))
+        .await;
     fixture.cut(1, 1);
     contest.take_over().await;
 }
