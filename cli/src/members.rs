@@ -300,7 +300,7 @@ async fn replace(endpoints: &Endpoints, old: &str, new: &str) -> Result<(), Fail
     }
     say!("give every client the list {}", quoted(&list));
     log!(
-        "warning: clients that do not list {new} go on without it, and a second replacement can cut them off"
+        "warning: clients that do not list {new} go on without it, and a restart or a second replacement can cut them off"
     );
     Ok(())
 }
