@@ -88,12 +88,15 @@ async fn a_set_grows_and_shrinks_and_no_minority_lives_on() {
     assert!(next.fencing_token() > token);
     // If the idle client last looked during the move, it says that the move has not ended, until it looks again.
     let refusal = async || three.lease("job").wait(Duration::ZERO).acquire().await.unwrap_err().to_string();
-    common::soon("the old list is called outdated", async {
-        while !refusal().await.contains("members are") {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+    let begun = std::time::Instant::now();
+    loop {
+        let told = refusal().await;
+        if told.contains(&urls[4]) && !told.contains(&urls[0]) {
+            break;
         }
-    })
-    .await;
+        assert!(begun.elapsed() < Duration::from_secs(20), "the new list is not named: {told}");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -164,8 +164,10 @@ impl Join {
             Self::ReadPage { cursor } => JoinRequest::ReadPage { cursor },
             Self::WritePage { cursor, wait_ms, ref page } => {
                 let entries = last.roster.as_ref().map(|own| own.roster.entries.clone()).unwrap_or_default();
+                // Only a process serves pages, and no two members share one.
+                let other = entries.last().map(|entry| entry.process).filter(|&one| one != ProcessId::NOBODY);
                 JoinRequest::WritePage(Box::new(CarriedPage {
-                    source: entries.last().map_or(process, |entry| entry.process),
+                    source: other.unwrap_or(process),
                     entries,
                     cursor,
                     asked_us: last.server_time_us,
