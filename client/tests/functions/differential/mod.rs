@@ -240,7 +240,11 @@ impl Pair {
                 entry.process = if entry.process == process { ProcessId::new(0) } else { entry.process };
             }
             let mut page = reply.page.clone();
-            page.iter_mut().for_each(|page| page.notes.sort());
+            if let Some(page) = &mut page {
+                page.notes.sort();
+                // Lua rounds a seal that lies beyond the largest token.
+                page.sealed = page.sealed.min(1 << 53);
+            }
             JoinReply {
                 page,
                 voter: voter.map(Into::into),
