@@ -87,6 +87,7 @@ do -- addresses.lua
 --
 -- What a record says of the members besides their ids.
 --   peers      in an ordinary set: each other member's last known process, and the further addresses by which clients reach it
+--   home       the addresses by which clients reach this member. A record from before library 17 has none until a client tells one
 --   replaced   for each member that an operator has given another server, how often: its generation
 
 Members = {}
@@ -100,12 +101,16 @@ function Members.ids()
   return ids
 end
 
+function Members.read_addresses(text)
+  local addresses = {}
+  for address in gmatch(text, '[^|]+') do addresses[#addresses + 1] = address end
+  return addresses
+end
+
 function Members.read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
-    local peer = {process = process, addresses = {}}
-    for address in gmatch(addresses, '[^|]+') do peer.addresses[#peer.addresses + 1] = address end
-    peers[id] = peer
+    peers[id] = {process = process, addresses = Members.read_addresses(addresses)}
   end
   return peers
 end
@@ -118,12 +123,17 @@ function Members.peers_text(process_text)
   return #texts > 0 and concat(texts, ',') or '-'
 end
 
-function Members.add_address(peer, address)
-  for _, known in ipairs(peer.addresses) do
+function Members.add_address(addresses, address)
+  for _, known in ipairs(addresses) do
     if known == address then return end
   end
-  if #peer.addresses == ADDRESSES_MAX then table.remove(peer.addresses, 1) end
-  peer.addresses[#peer.addresses + 1] = address
+  if #addresses == ADDRESSES_MAX then table.remove(addresses, 1) end
+  addresses[#addresses + 1] = address
+end
+
+-- Returns a member's recorded address, or nil.
+function Members.address_of(id)
+  return match(space.members, id .. '@([^,]*)')
 end
 
 function Members.generation_of(id)
@@ -365,16 +375,16 @@ do -- record.lua
 -- luacheck: globals new_space forget_spaces read_record clock_by_record write_record hold_votes outlasting_ms start_quarantine
 -- luacheck: globals quarantine_for_ms
 -- luacheck: globals handle_loss quarantine_left_ms wait_for_memory wait_with_others end_quarantine space vote_tally job_tally
--- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX new_notes Members
+-- luacheck: read globals random_id call concat match find sub format min max floor now_us TTL_MS_MAX new_notes Members
 --
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
---   promotion=P firm=US replaced=ID:N,...
+--   promotion=P firm=US home=ADDRESS|... replaced=ID:N,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
 -- this one's. So while both records are equal, this process has all of its member's votes. Otherwise it goes into quarantine: it does not
 -- vote until every lease that it voted for has ended, or it has caught up. So locks may be only in memory: losing them starts a quarantine.
 -- `until` is the end of a running quarantine, which may outlast that new one. Catching up does not end it before `firm`.
--- `view` counts the changes that clients must see before they get another vote. For `peers` and `replaced`, see addresses.lua.
+-- `view` counts the changes that clients must see before they get another vote. For `peers`, `home` and `replaced`, see addresses.lua.
 -- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
@@ -438,7 +448,7 @@ function new_space(name, earlier)
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     counted_us = 0,           -- when it last voted outside a quarantine, or took over its predecessor's votes
-    view = 0, peers = {},
+    view = 0, peers = {}, home = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
     lack = nil,               -- what it has still to copy: see catch_up.lua
@@ -472,7 +482,7 @@ function read_record(text)
   space.quarantine_until_us = min(tonumber(until_us), now_us + QUARANTINE_MS_MAX * 1000)
   space.quarantine_reason, space.doubt_us = 'it restarted in quarantine', space.quarantine_until_us
   space.firm_until_us = min(tonumber(match(text, ' firm=(%d+)') or until_us), space.quarantine_until_us)
-  space.replaced = match(text, ' replaced=(%S+)') or '-'
+  space.home, space.replaced = Members.read_addresses(match(text, ' home=(%S*)') or ''), match(text, ' replaced=(%S+)') or '-'
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = id, set, started, tonumber(ttl), members, from
   local view, peers = match(text, ' view=(%d+) peers=(%S+)')
   if view then space.view, space.peers = tonumber(view), Members.read_peers(peers) end
@@ -504,9 +514,10 @@ function write_record()
   space.marked = space.voter and space.voter .. '+'
   space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s'
-    .. ' firm=%.0f replaced=%s',
+    .. ' firm=%.0f home=%s replaced=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
+    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0),
+    concat(space.home, '|'), space.replaced)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms
@@ -904,7 +915,7 @@ function OldClients.introduce(id, process, address)
       Entries.set(at, process .. ':0')
       space.roster.outlasted_us[at] = peer.outlasted_us or 0 -- the applicant has never counted
     end
-    if address ~= '-' then Members.add_address(peer, address) end
+    if address ~= '-' then Members.add_address(peer.addresses, address) end
   elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
     -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often, if they reach two new ones. A new
     -- applicant inherits the due time of one that has never counted. The last application counts too, so a replaced process cannot
@@ -2250,8 +2261,11 @@ end
 
 -- Notes a further address of a member, if this is its process.
 function locate(id, process, address)
+  if id == space.id and process == space.process and space.voter then return Members.add_address(space.home, address) end
   local peer = space.roster and space.peers[id]
-  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then Members.add_address(peer, address) end
+  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then
+    Members.add_address(peer.addresses, address)
+  end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its
@@ -2467,6 +2481,52 @@ function lack_text()
 end
 end
 
+do -- the requests about membership, whose names no later file needs
+
+local find_other_sets
+do -- other_sets.lua
+-- luacheck: globals find_other_sets
+-- luacheck: read globals call pcall_redis find match gmatch concat space spaces is_cluster
+--
+-- A client that finds no set may have a wrong database number or namespace. A set that it created there would grant the same leases.
+
+local OTHER_SETS_MAX = 3
+local DATABASE_MAX = 255 -- the last one that a client can name
+
+-- Returns the lowest other database in which this namespace has a set, even one that has not started. The memory knows a set whose key
+-- is gone, and only the key tells of one that nobody has used since a restart.
+local function find_database(namespace)
+  local lowest = DATABASE_MAX + 1
+  for name, of in pairs(spaces) do
+    if of ~= space and of.set ~= '-' and name == namespace .. '@' .. of.database then lowest = math.min(lowest, tonumber(of.database)) end
+  end
+  for database in gmatch(is_cluster and '' or call('INFO', 'keyspace'), 'db(%d+):') do
+    local is_unseen = tonumber(database) < lowest and not spaces[namespace .. '@' .. database]
+    -- A user may be limited to some databases, and an application may have another kind of key by that name.
+    local record = is_unseen and not pcall_redis('SELECT', database).err and pcall_redis('GET', space.member)
+    if type(record) == 'string' and find(record, '^v=4 witness=%x+ id=%x+ set=%x') then lowest = tonumber(database) end
+  end
+  call('SELECT', space.database)
+  return lowest <= DATABASE_MAX and lowest or nil
+end
+
+-- Returns a few other spaces with a set if this one has none, and the database that find_database finds, or -1.
+function find_other_sets()
+  if space.voter then return '', -1 end
+  local namespace = match(space.name, '^(.+)@')
+  local database = find_database(namespace)
+  if space.set ~= '-' then return '', database or -1 end
+  local twin = database and namespace .. '@' .. database
+  local names = {twin}
+  for name, of in pairs(spaces) do
+    if #names == OTHER_SETS_MAX then break end
+    if of.voter and name ~= twin and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
+  end
+  table.sort(names)
+  return concat(names, ' '), database or -1
+end
+end
+
 do -- join.lua
 -- lh_join SPACE, then one of:
 --   look [PROTOCOL [used]]                     only reply. A client begins with this, and tells the version of its own library. With
@@ -2483,7 +2543,7 @@ do -- join.lua
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       these two are for the clients of 0.2.0: see old_clients.lua
 --   hold PROCESS MS
---   locate ID PROCESS ADDRESS                  note a further address of another member
+--   locate ID PROCESS ADDRESS                  note a further address of a member
 --   replace SET ID GENERATION ADDRESS          give a member's place to a server at this address. That member itself leaves the set
 --   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
 --                                              or from an earlier set; starts a quarantine
@@ -2503,11 +2563,10 @@ do -- join.lua
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
 -- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock,
--- replaced, barred processes, what it lacks}, followed by the fields of any page.
+-- replaced, barred processes, home, 1 if this process has voted outside a quarantine or has no predecessor to wait for,
+-- another database in which the namespace has a set if this one has not started in any or -1, what it lacks}, followed by the fields of any page.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
-
-local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -2547,6 +2606,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
+  space.home = {Members.address_of(id)}
   if space.is_founder then space.counted_us = max(space.counted_us, 1) end -- it has no predecessor
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   space.process, space.barred, space.lack = Members.draw_process(), '', nil
@@ -2561,6 +2621,7 @@ local function leave_set(reason)
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.replaced, space.roster, space.lack, space.inherited_until_us = {}, '-', nil, nil, 0
+  space.home = {}
   write_record()
 end
 
@@ -2570,18 +2631,6 @@ local function withdraw()
   -- A first set that it has accepted could start at any later time, without a wait.
   if space.set ~= '-' and space.from == '-' then leave_set() end
   doubt_address()
-end
-
--- A client that finds no set may have a wrong database number or namespace.
-local function other_sets()
-  if space.set ~= '-' then return '' end
-  local names = {}
-  for name, of in pairs(spaces) do
-    if of.voter and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
-    if #names == OTHER_SETS_MAX then break end
-  end
-  table.sort(names)
-  return concat(names, ' ')
 end
 
 local requests = {
@@ -2667,7 +2716,7 @@ local requests = {
   replace = function(set, id, generation, address)
     check_address(address)
     if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
-    local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
+    local earlier = space.set == set and space.voter and Members.address_of(id)
     local steps = tonumber(generation) - Members.generation_of(id)
     if not earlier or steps < 0 or steps == 0 and earlier == address then return end
     if id == space.id then return leave_set('an operator has given its place to another server') end
@@ -2713,13 +2762,15 @@ local requests = {
 
 local function describe(exact_us)
   local left_ms = quarantine_left_ms()
+  local other_sets, other_database = find_other_sets()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, Members.peers_text(OldClients.peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
-    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred, lack_text()}
+    other_sets, space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
+    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred,
+    concat(space.home, '|'), space.counted_us > 0 and 1 or 0, other_database, lack_text()}
 end
 
 local function join(arguments)
@@ -2783,6 +2834,7 @@ function functions.lh_join(arguments)
 end
 function functions.lh_ready(arguments) return ready(arguments, false) end
 function functions.lh_new(arguments) return ready(arguments, true) end
+end
 end
 
 do -- show.lua
@@ -2882,7 +2934,7 @@ local HANDED_OVER = {'record', 'witness', 'id', 'set', 'started', 'ttl_ms', 'mem
   'quarantine_reason', 'is_unknown', 'process', 'voted_us', 'view', 'peers', 'roster', 'is_founder', 'is_precaution', 'is_declared',
   'uncopied_job_us', 'lost_job_us', 'history', 'is_promoted', 'uncopied_until_us', 'is_recalled', 'inherited_until_us', 'noticed_us',
   'tokens', 'keys_until_us', 'expected', 'firm_until_us', 'doubt_us', 'replaced', 'barred', 'lack', 'has_copies',
-  'counted_us', 'unmarked_until_us', 'paged_until_us'}
+  'home', 'counted_us', 'unmarked_until_us', 'paged_until_us'}
 local NOTES = {'locks', 'graces', 'revocations', 'jobs'}
 
 function functions.lh_depart(arguments)

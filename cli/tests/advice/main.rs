@@ -68,6 +68,8 @@ cases! {
     production::one_server_grows_to_three,
     production::two_names_lead_to_empty_servers,
     production::two_names_lead_to_empty_servers_in_a_set_for_failovers,
+    production::copies_at_new_addresses_take_over [Action::Readdress { .. }],
+    production::a_copy_of_the_only_server_takes_over_in_a_set_for_failovers,
     production::the_recipe_replaces_two_servers,
     production::those_servers_are_called_gone_while_they_run => "two holders",
     production::a_forgotten_client_with_the_setting_founds_no_rival,

@@ -89,6 +89,32 @@ fn replace_two_names(creation: &str) -> Verdict {
     scene.end_without_repeat(&urls)
 }
 
+pub(crate) fn copies_at_new_addresses_take_over() -> Verdict {
+    roll_out_copies(&mut [(); 3].map(|()| start(lasting())), CREATE)
+}
+
+pub(crate) fn a_copy_of_the_only_server_takes_over_in_a_set_for_failovers() -> Verdict {
+    roll_out_copies(&mut [start(lasting())], &format!("{CREATE} --failovers"))
+}
+
+fn list(servers: &[Server]) -> String {
+    Vec::from_iter(servers.iter().map(Server::url)).join(",")
+}
+
+/// Copies servers that an application shares, asks the copies for the held lease, and follows their error.
+fn roll_out_copies(old: &mut [Server], creation: &str) -> Verdict {
+    old.iter().for_each(share);
+    let mut scene = Scene::begin(&list(old), creation);
+    let copies = Vec::from_iter(old.iter().map(|server| server.copy().unwrap()));
+    // Longer than the quarantine of a restart.
+    let told = scene.ask("run account --ttl 10s --wait 15s -- echo granted", &list(&copies));
+    assert!(!told.lines().any(|line| line == "granted") && scene.is_held(), "{told}");
+    old.iter_mut().for_each(|server| server.kill().unwrap());
+    scene.paste(&told, "members move");
+    copies.iter().for_each(assert_spared);
+    scene.end_without_repeat(&list(&copies))
+}
+
 pub(crate) fn the_recipe_replaces_two_servers() -> Verdict {
     let mut servers = RedisServers::start_with(lasting()).unwrap();
     let urls = servers.urls().join(",");

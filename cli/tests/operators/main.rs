@@ -2,10 +2,12 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod access;
+mod addresses;
 mod answers;
 #[cfg(target_os = "linux")]
 mod clocks;
 mod creation;
+mod databases;
 mod halfway;
 mod jobs;
 mod leases;

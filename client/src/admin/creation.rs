@@ -20,7 +20,8 @@ use crate::config::ClientBuilder;
 /// makes a second set, which grants the same leases. So never call it from a start-up script.
 ///
 /// # Errors
-/// [`AdminError`] unless every endpoint answers. [`AdminError::ListDiffers`] if they have separate sets, a set with other members,
+/// [`AdminError`] unless every endpoint answers, and its address leads to one server. Also if the namespace has a set in
+/// another database. [`AdminError::ListDiffers`] if they have separate sets, a set with other members,
 /// or an unfinished move. [`AdminError::OptionsDiffer`] if their set has other options.
 pub async fn create_set(builder: &ClientBuilder) -> Result<Option<Duration>, AdminError> {
     Operator::LOG.create(builder).await.map_err(Failure::logged)
@@ -30,6 +31,7 @@ impl Operator {
     /// See [`create_set`].
     pub async fn create(self, builder: &ClientBuilder) -> Result<Option<Duration>, Failure> {
         let (servers, sets) = (Servers::connect(builder)?, builder.sets);
+        let doubts = servers.check_addresses().await?;
         // A promoted replica gives up its primary's record first, as it would for the next client.
         servers.restore_members().await;
         let mut command = servers.first_set(Goal::Create { sets }, sets != 1);
@@ -52,7 +54,7 @@ impl Operator {
         }
         // A snapshot from before may hold an earlier set. A command that was killed may not have saved.
         Change::new(self, &servers).try_to_save(servers.endpoints.len()).await;
-        servers.warn_of_loss().await.iter().for_each(|warning| (self.tell)(warning));
+        doubts.iter().chain(&servers.warn_of_loss().await).for_each(|warning| (self.tell)(warning));
 
         let (membership, now) = (command.membership(), servers.clock.now());
         let left_ns =

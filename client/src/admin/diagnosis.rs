@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use leasehold_proto::advice::{Action, Setting};
+use leasehold_proto::advice::{Action, RedisCli, Setting};
 use leasehold_proto::membership::address::{SLOT, is_found, is_same};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::trouble::{Kind, Trouble};
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::wire::operation;
-use leasehold_proto::{ClientId, LeaseName, Operation, OwnerId, Reply, remedy};
+use leasehold_proto::{ClientId, EndpointId, LeaseName, Operation, OwnerId, Reply, remedy};
 
+use super::crowds::doubt_of;
 use super::finding::{Checkup, Finding, redis_cli, server};
 use super::listed::find_eviction;
 use super::memory::check_memory;
@@ -90,8 +91,15 @@ impl Diagnosis {
         let scans = join_all(self.sets.iter().map(|(set, checkups)| set.scan_all(checkups))).await;
         let checks =
             self.sets.iter().zip(&scans).map(|((set, checkups), scans)| set.check_keys(checkups, scans));
-        let (of_keys, neighbours) =
-            tokio::join!(join_all(checks), self.sets[0].0.find_neighbours(None, &scans[0]));
+        let (root, checkups) = &self.sets[0];
+        let (of_keys, neighbours, crowds) =
+            tokio::join!(join_all(checks), root.find_neighbours(None, &scans[0]), root.find_crowds());
+        // First, because such an address explains the other findings.
+        findings.splice(
+            ..0,
+            checkups.iter().zip(crowds).filter_map(|(checkup, crowd)| check_crowd(checkup, crowd)),
+        );
+        findings.extend(check_auto_create(checkups));
         findings.extend(of_keys.into_iter().flatten().chain(neighbours.findings()));
         findings.sort_by_key(|finding| !finding.is_fault);
         findings
@@ -140,14 +148,48 @@ impl Diagnosis {
     }
 }
 
+fn check_crowd(checkup: &Checkup, crowd: Result<Option<Trouble>, Trouble>) -> Option<Finding> {
+    match crowd {
+        Ok(trouble) => Some(Finding::of(checkup, &trouble?)),
+        // A server that does not answer has its own finding.
+        Err(doubt) => checkup.facts.is_some().then(|| {
+            Finding::advice(
+                checkup,
+                doubt_of(&doubt),
+                "make sure that no balancer in front of it has several servers",
+            )
+        }),
+    }
+}
+
+/// Finds a setting that was copied from servers without persistence.
+fn check_auto_create(checkups: &[Checkup]) -> Option<Finding> {
+    let keeps_data = |checkup: &Checkup| {
+        checkup.facts.as_ref().is_some_and(|facts| find_risk(facts, RedisCli::default()).is_none())
+    };
+    let reader = &checkups.first()?.reader;
+    (reader.creates_sets && checkups.iter().all(keeps_data)).then(|| Finding {
+        endpoint: Some("these servers".to_owned()),
+        is_fault: false,
+        finding: reader.word(&remedy![
+            "they keep their data, so ",
+            Setting::AutoCreate,
+            " is needless. With it, a client whose list is wrong or out of date makes a second set, which gives two holders"
+        ]),
+        remedy: "remove that setting from this shell and from every client".to_owned(),
+    })
+}
+
 fn lacks_majority(checkups: &[Checkup]) -> bool {
     checkups.iter().filter(|checkup| checkup.reply.is_ok()).count() <= checkups.len() / 2
 }
 
 impl Servers {
     async fn diagnose_set(self, builder: &ClientBuilder) -> Diagnosis {
-        self.restore_members().await;
-        let checkups = join_all((0..self.endpoints.len()).map(|place| self.check_up(place))).await;
+        let restored = self.restore_members().await;
+        // A trial lease is a vote, after which a copy would pass for its original.
+        let check_up = |id: EndpointId| self.check_up(id.index(), !restored.may_be_copy(id));
+        let checkups = join_all(restored.quorum().ids().map(check_up)).await;
         let mut findings = check_votes(&checkups, self.membership(), builder).await;
         self.check_twins(&checkups, &mut findings).await;
         let is_voting =
@@ -183,18 +225,18 @@ impl Servers {
 
     /// Checks an endpoint. The facts come first, because they may take seconds. A trial lease is repeated if it tells
     /// nothing, as when a client introduces another process meanwhile.
-    async fn check_up(&self, place: usize) -> Checkup {
+    async fn check_up(&self, place: usize, may_vote: bool) -> Checkup {
         let endpoint = &self.endpoints[place];
         let facts = match self.ask(endpoint, &JoinRequest::Look).await {
             Ok(_) => endpoint.facts(self.timeout_ms).await,
             Err(error) => return self.after_look(place, (self.clock.now(), Err(error), self.clock.now())),
         };
-        let mut checkup = self.try_endpoint(place).await;
+        let mut checkup = self.try_endpoint(place, may_vote).await;
         for _ in 1..TRIALS_MAX {
             if checkup.doubt.as_ref().is_none_or(|doubt| doubt.kind == Kind::Unanswered) {
                 break;
             }
-            checkup = self.try_endpoint(place).await;
+            checkup = self.try_endpoint(place, may_vote).await;
         }
         match facts {
             Ok(facts) => Checkup { facts, ..checkup },
@@ -203,10 +245,13 @@ impl Servers {
     }
 
     /// Looks at an endpoint, and tries a lease if it votes.
-    async fn try_endpoint(&self, place: usize) -> Checkup {
+    async fn try_endpoint(&self, place: usize, may_vote: bool) -> Checkup {
         let endpoint = &self.endpoints[place];
         let mut checkup = self.after_look(place, self.ask_timed(endpoint, &JoinRequest::Look).await);
-        let Ok(JoinReply { voter: Some(voter), server_time_us, .. }) = &checkup.reply else { return checkup };
+        let (Ok(JoinReply { voter: Some(voter), server_time_us, .. }), true) = (&checkup.reply, may_vote)
+        else {
+            return checkup;
+        };
         let ahead_us = server_time_us.saturating_sub(clock::wall_us());
         // A trial lease would leave a token from the future.
         if ahead_us > CLOCK_AHEAD_US_MAX {

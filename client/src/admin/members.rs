@@ -144,16 +144,21 @@ impl Seen {
                 set: servers.number,
                 ..EndpointReport::new(id, endpoint, reply, membership)
             };
-            let given_up =
-                || membership.roster_error(id).filter(|error| matches!(error, MembershipError::Copy { .. }));
+            let roster_error = membership.roster_error(id);
+            let error = match roster_error {
+                // The end of their quarantine would change nothing.
+                Some(MembershipError::MayBeCopies { .. }) => roster_error,
+                _ if !report.votes => None,
+                _ => membership
+                    .clock_error(id)
+                    .or_else(|| roster_error.filter(|error| matches!(error, MembershipError::Copy { .. }))),
+            };
             if report.votes && membership.is_stranger(id) {
                 report.votes = false;
                 report.reason = Some("another set is listed too".to_owned());
-            } else if let Some(error) =
-                report.votes.then(|| membership.clock_error(id).or_else(given_up)).flatten()
-            {
+            } else if let Some(error) = error {
                 report.votes = false;
-                report.reason = Some(error.to_string());
+                report.reason = Some(error.trouble().worded(&servers.reader));
             }
             report
         };

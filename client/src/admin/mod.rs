@@ -9,6 +9,7 @@
 //! They log what an operator should know as warnings of `tracing`: what a change costs, and what a failure has left behind.
 
 mod creation;
+mod crowds;
 mod declaration;
 mod first_set;
 mod listed;

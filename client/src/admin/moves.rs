@@ -118,6 +118,7 @@ impl Operator {
         let servers = Servers::connect(builder)?;
         let mut replies = servers.tell_all(&JoinRequest::Look).await?;
         if failovers && replies.iter().all(|reply| reply.record.is_none()) {
+            servers.check_addresses().await?.iter().for_each(|doubt| (self.tell)(doubt));
             // They may have lost their data, so the set begins in quarantine.
             servers.create_set(true).await?;
             let made = servers.tell_all(&JoinRequest::Look).await;

@@ -141,11 +141,12 @@ impl Servers {
 
     /// Restores members of an existing set, as clients do: returns the membership of a server that lost its
     /// data, brings a new process into the rosters, and lets it catch up. Never creates a set, and does not choose
-    /// between two servers with the same data.
-    pub(super) async fn restore_members(&self) {
+    /// between two servers with the same data. Returns what a client knows afterwards.
+    pub(super) async fn restore_members(&self) -> Membership {
         let mut membership = self.membership();
         self.admit(&mut membership).await;
         self.carry_pages(&membership).await;
+        membership
     }
 
     /// Returns when no process can catch up any further, whether this command or a client has carried the pages.

@@ -84,7 +84,10 @@ pub(super) async fn check_votes(
                 if error.is_about_list()
                     || matches!(
                         error,
-                        MembershipError::NoSet { .. } | MembershipError::MajorityEmpty { .. }
+                        MembershipError::NoSet { .. }
+                            | MembershipError::MajorityEmpty { .. }
+                            | MembershipError::MayBeCopies { .. }
+                            | MembershipError::OtherDatabase { .. }
                     ) =>
             {
                 findings.push(Finding::of(checkup, &membership.remedy(&error)));

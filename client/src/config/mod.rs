@@ -151,6 +151,9 @@ impl ClientBuilder {
 
     /// The prefix of every key, followed by a colon. Default: `lh`.
     ///
+    /// No set is created while the same namespace has one in another database of the servers. If that is meant, add the URLs'
+    /// database number, as in `lh@2`. The keys stay the same.
+    ///
     /// Without this, the client refuses to start while `LEASEHOLD_NAMESPACE` names another namespace that it has not read.
     #[must_use]
     pub fn namespace(mut self, namespace: impl Into<String>) -> Self {
@@ -382,8 +385,7 @@ impl ClientBuilder {
             Endpoints::Memory(endpoints) => endpoints.len(),
         };
         let database = addresses.first().map_or(0, |address| address.database);
-        let namespace = self.chosen_namespace()?;
-        check_namespace(namespace)?;
+        let namespace = check_namespace(self.chosen_namespace()?, database)?;
         if let Some(member) = addresses.iter().find(|address| address.slot().is_some())
             && namespace.contains(['{', '}'])
         {
@@ -435,6 +437,7 @@ impl ClientBuilder {
         Reader {
             urls: addresses.iter().map(Address::url).collect(),
             namespace: self.namespace.clone(),
+            names_database: self.namespace.as_deref().and_then(Space::parse).is_some(),
             has_secrets: has_login || self.tls.is_some(),
             has_sentinel_login: addresses
                 .iter()
@@ -520,12 +523,18 @@ impl fmt::Debug for ClientBuilder {
     }
 }
 
-fn check_namespace(namespace: &str) -> Result<(), ConfigError> {
+/// Returns the namespace without any `@DATABASE`, which must name the URLs' database.
+fn check_namespace(name: &str, database: u8) -> Result<&str, ConfigError> {
+    let namespace = match Space::parse(name) {
+        Some(named) if named.database == database => &name[..named.namespace.len()],
+        Some(named) => return Err(ConfigError::NamespaceDatabase { named: named.database, database }),
+        None => name,
+    };
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '_' | '-' | '.' | ':' | '{' | '}');
     if namespace.is_empty() || namespace.len() > 100 || !namespace.chars().all(allowed) {
-        return Err(ConfigError::Namespace { namespace: namespace.to_owned() });
+        return Err(ConfigError::Namespace { namespace: name.to_owned() });
     }
-    Ok(())
+    Ok(namespace)
 }
 
 pub(crate) fn millis(

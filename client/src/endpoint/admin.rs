@@ -35,6 +35,11 @@ pub(crate) trait AdminEndpoint: Endpoint {
     /// What the server reports about itself. `None` for endpoints in memory.
     fn facts(&self, timeout_ms: u32) -> BoxFuture<'_, Result<Option<ServerFacts>, CallError>>;
 
+    /// How many different servers answer new connections to the endpoint's address.
+    fn count_servers(&self) -> BoxFuture<'_, Result<usize, Trouble>> {
+        Box::pin(async { Ok(1) })
+    }
+
     /// Asks every node of this endpoint's cluster, and changes nothing there. Empty outside a cluster, and until one is known.
     fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {
         Box::pin(async { Vec::new() })

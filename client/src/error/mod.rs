@@ -109,6 +109,16 @@ pub enum ConfigError {
         /// The namespace.
         namespace: String,
     },
+    /// The namespace ends with `@DATABASE`, and the URLs have another database.
+    #[error(
+        "the namespace names database {named}, but the URLs name database {database}: correct one of them"
+    )]
+    NamespaceDatabase {
+        /// The database after the namespace.
+        named: u8,
+        /// That of the URLs.
+        database: u8,
+    },
     /// The client names no namespace, while its environment names another one than the default.
     #[error(
         "{named_in} names the namespace {:?}, but this client does not read that. Give it a namespace, with --namespace \

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{self, BoxFuture};
-use leasehold_proto::engine::Notification;
+use leasehold_proto::engine::{Notification, Silence};
 use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::membership::join::{JoinReply, JoinRequest};
 use leasehold_proto::server::store::Value;
@@ -140,6 +140,13 @@ impl Endpoint for MemoryEndpoint {
 
     fn connection(&self) -> watch::Receiver<Connection> {
         self.connection.clone()
+    }
+
+    fn handle_silence(&self, silence: Silence) {
+        if silence == Silence::GivenUp && self.server.is_connected() {
+            self.server.disconnect();
+            self.server.reconnect();
+        }
     }
 
     fn run<'a>(

@@ -5,13 +5,14 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use leasehold_proto::job::carry::{Inventory, Item};
 use leasehold_proto::job::records::Entry;
+use leasehold_proto::membership::address::is_found;
+use leasehold_proto::trouble::Trouble;
 
 use super::finder::Finder;
 use super::library::NO_KEYS;
 use super::reply::closed;
 use super::scan::{self, ANY_SPACE, SCAN_LEN};
-use super::spaces;
-use super::{RedisEndpoint, deadline, notifications};
+use super::{RedisEndpoint, crowd, deadline, notifications, spaces};
 use crate::endpoint::search::{Page, Search};
 use crate::endpoint::{
     AdminEndpoint, CallError, Candidates, ClusterNode, KeySource, Saved, ServerFacts, Spaces,
@@ -87,6 +88,11 @@ impl AdminEndpoint for RedisEndpoint {
             }))
         }
         .boxed()
+    }
+
+    fn count_servers(&self) -> BoxFuture<'_, Result<usize, Trouble>> {
+        // The seeds of a cluster, and Sentinels, only tell where the server is.
+        async { if is_found(&self.label) { Ok(1) } else { crowd::count_servers(&self.dialer).await } }.boxed()
     }
 
     fn survey(&self) -> BoxFuture<'_, Vec<ClusterNode>> {

@@ -8,7 +8,7 @@
 //! * `dial`: what both kinds share. `tls`, `credentials`: encrypt and authenticate them. `verifier`: which
 //!   certificates they accept.
 //! * `batches`, `library`: call the endpoint's functions. `reply`: classifies replies and errors. `saving`: writes
-//!   the server's data to disk. `admin`: inspects the server for operators.
+//!   the server's data to disk. `admin`: inspects the server for operators. `crowd`: counts the servers behind its address.
 //! * `failure`: what can go wrong on any connection. `fred_errors`: translates fred's errors into that.
 //! * `fuzzing`: entry points for fuzzing. `no_tls`: replaces `tls` in builds without TLS.
 //!
@@ -23,6 +23,7 @@
 //!   an idle client also sends each member an empty batch every 5 s.
 //! * A silent connection stays until a new one is open, and for good if it answers first. An error is an answer, and
 //!   so is each reply during an admission.
+//! * A connection to a server that the members have given up is replaced at once, because its name may lead elsewhere by now.
 //! * Whatever a server does, each of the two connections is dialled at most ten times at once, and then ten times a second.
 //! * Requests wait for an endpoint that is still connecting, because its vote may decide.
 //! * `READONLY`, `LOADING`, `NOREPLICAS` and `CLUSTERDOWN` mean that the primary may have moved, even while
@@ -34,6 +35,7 @@ mod admin;
 mod batches;
 mod connection;
 mod credentials;
+mod crowd;
 mod dial;
 mod failure;
 mod finder;

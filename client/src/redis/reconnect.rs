@@ -104,11 +104,21 @@ async fn until_ended(
         // Otherwise a client would keep connecting to a replica without a pause.
         sleep_until(leave_at).await;
     };
+    let mut silence = beside.silence();
+    let until_given_up = async {
+        until_heard_of(&mut silence).await;
+        until_silence(&mut silence, |silence| silence == Silence::GivenUp).await;
+        tracing::info!(
+            endpoint = current.dialer.address.label(),
+            "the members have given up this server; dialling its address again"
+        );
+    };
     let successor = tokio::select! {
         // A successor that was dialled before a move may lead to the old primary.
         biased;
         () = current.pipeline.until_ended() => None,
         () = until_left => None,
+        () = until_given_up => None,
         () = finder.until_moved(current) => None,
         successor = until_replaced(current, beside) => successor,
     };
@@ -120,13 +130,17 @@ async fn until_ended(
     successor
 }
 
-/// Dials whenever the connection is silent, until a new one opens before it answers. `None` if neither happens for long.
-async fn until_replaced(current: &CommandConnection, mut beside: Redial<'_>) -> Option<Dialled> {
-    let mut silence = beside.silence();
-    // The engine has not heard of this connection yet, so a silence is still that of the last one.
+/// Returns once a silence is about the connection that has just opened. Until the engine has heard of that, it is the last one's.
+async fn until_heard_of(silence: &mut watch::Receiver<Silence>) {
     if *silence.borrow_and_update() != Silence::Over {
         drop(silence.changed().await);
     }
+}
+
+/// Dials whenever the connection is silent, until a new one opens before it answers. `None` if neither happens for long.
+async fn until_replaced(current: &CommandConnection, mut beside: Redial<'_>) -> Option<Dialled> {
+    let mut silence = beside.silence();
+    until_heard_of(&mut silence).await;
     loop {
         // Only the pings see that an idle connection is silent.
         let is_idle = tokio::select! {

@@ -45,7 +45,8 @@ pub fn join(server: &Server, request: &JoinRequest) -> Result<JoinReply, String>
     let reply = call(server, "lh_join", &with(&[SPACE], &arguments))?;
     let mut fields = fields(&reply);
     if fields[1] == Field::Int(16) {
-        fields.extend([Field::Int(0), Field::Text(b"-"), Field::Text(b""), Field::Text(b"")]);
+        fields.extend([Field::Int(0), Field::Text(b"-"), Field::Text(b"")]);
+        fields.extend([Field::Text(b""), Field::Int(0), Field::Int(-1), Field::Text(b"")]);
     }
     Ok(decode_join(fields.into_iter()).unwrap())
 }
@@ -118,7 +119,7 @@ pub fn last_release() -> Library {
     for id in string.gmatch(reply[7], '(%x+)@') do entries[#entries + 1], times[#times + 1] = id .. ':1', 0 end
     if reply[3] ~= '' and not string.find(reply[7], '^failovers;') then reply[12], reply[14] = reply[4], '1 1 0 ' .. table.concat(entries, ',') end
     if reply[14] ~= '' then reply[14] = reply[14] .. ' ' .. table.concat(times, ',') .. ' 32767' end
-    for _, field in ipairs({0, '-', '', ''}) do reply[#reply + 1] = field end
+    for _, field in ipairs({0, '-', '', 'nowhere', 1, -1, ''}) do reply[#reply + 1] = field end
     return reply";
     let released = released(16);
     Library { text: released.text.replace("return call_it(arguments)", TRANSLATED).leak(), ..released }

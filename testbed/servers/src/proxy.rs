@@ -7,7 +7,7 @@ use std::{
     net::{Ipv4Addr, SocketAddrV4},
     sync::{
         Arc, LazyLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     thread,
     time::{Duration, Instant},
@@ -147,7 +147,7 @@ impl Proxy {
         let listener = std::net::TcpListener::bind(address)?;
         listener.set_nonblocking(true)?;
         let port = listener.local_addr()?.port();
-        let (link, watched) = watch::channel(Link { target, ..Link::default() });
+        let (link, watched) = watch::channel(Link { targets: vec![target], ..Link::default() });
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let accepted = Arc::new(AtomicU64::new(0));
         let count = Arc::clone(&accepted);
@@ -189,7 +189,14 @@ impl Proxy {
     }
 
     pub(crate) fn forward_to(&self, target: String) {
-        self.link.send_modify(|link| link.target = target);
+        self.link.send_modify(|link| link.targets = vec![target]);
+    }
+
+    /// Forwards new connections to these loopback ports by turns, as a balancer does. There must be at least one.
+    pub fn balance(&self, ports: &[u16]) {
+        self.link.send_modify(|link| {
+            link.targets = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+        });
     }
 
     /// Resets all current connections. New ones work.
@@ -223,7 +230,9 @@ impl Proxy {
 /// The current state of a link.
 #[derive(Debug, Default)]
 struct Link {
-    target: String,
+    /// Connections get these by turns.
+    targets: Vec<String>,
+    turn: AtomicUsize,
     faults: Vec<(u64, LinkDirection, LinkFault)>,
     /// Increases with each fault. A connection remembers the value at its start.
     age: u64,
@@ -343,7 +352,7 @@ async fn connect(client: &TcpStream, made: u64, link: &mut watch::Receiver<Link>
         if link.resets(made) {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        link.target.clone()
+        link.targets[link.turn.fetch_add(1, Ordering::Relaxed) % link.targets.len()].clone()
     };
     let server = timeout(CONNECT_TIMEOUT, TcpStream::connect(target)).await??;
     client.set_nodelay(true)?;

@@ -54,6 +54,15 @@ pub enum Action {
         /// The longest TTL of the new set.
         ttl_ms: u32,
     },
+    /// Make a new set of servers that have the old one's data at other addresses. Only once no server has it at the old ones.
+    Readdress {
+        /// The old addresses.
+        old: Vec<Arc<str>>,
+        /// The URLs of all members.
+        to: Vec<String>,
+        /// The longest TTL of the set.
+        ttl_ms: u32,
+    },
     /// Give one member's place to an empty server.
     Replace {
         /// The member's address.

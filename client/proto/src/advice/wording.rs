@@ -37,6 +37,8 @@ pub struct Reader {
     pub urls: Vec<String>,
     /// The namespace, if the reader has named one.
     pub namespace: Option<String>,
+    /// Whether that name ends with `@DATABASE`, by which the reader says that other databases may have the same namespace.
+    pub names_database: bool,
     /// Whether the endpoints need a password or a certificate, which no message shows.
     pub has_secrets: bool,
     /// Whether their Sentinels need a password, which only a URL can give.
@@ -147,6 +149,11 @@ impl Text<'_> {
                     gone.join(" and ")
                 )
             }
+            Action::Readdress { old, to, ttl_ms } => format!(
+                "make sure that no server still runs at {}, because that would give two holders. Only then run {}{PRICE}",
+                old.join(" or "),
+                self.command_for("members move", to, &[("--to", join_urls(to)), max_ttl(*ttl_ms)])
+            ),
             Action::Replace { old, new } => {
                 let words = format!("members replace {} {}", quoted(old), quoted(new));
                 format!("run {} (this ends no lease)", self.command(&words))

@@ -349,7 +349,7 @@ pub enum Event {
     MissingState(&'static Location<'static>),
 }
 
-/// Whether an endpoint should be dialled, because it does not answer.
+/// Whether an endpoint should be dialled, because it does not answer, or not as its member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Silence {
     /// Keep an open connection, and stop any dial beside it.
@@ -358,6 +358,8 @@ pub enum Silence {
     Lasting,
     /// The same, and a renewal is waiting. Dial again while a dial is silent, also if no connection is open.
     Urgent,
+    /// Replace the open connection. The members have given up its server, so the address may lead to another.
+    GivenUp,
 }
 
 /// What a client knows about an endpoint since its last reply.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::address::{SET, SLOT};
-use crate::advice::{Action, Check, Remedy};
+use crate::advice::{Action, Check, Remedy, Setting};
 use crate::remedy;
 use crate::trouble::Trouble;
 
@@ -75,6 +75,18 @@ pub enum MembershipError {
     UnknownAddress {
         /// The recorded address of its member.
         original: Arc<str>,
+    },
+    /// The same, and so does another member, or the set has no other. They may be a second set beside their originals.
+    MayBeCopies {
+        /// The recorded address of its member.
+        original: Arc<str>,
+        /// The command for a real change of address.
+        remedy: Remedy,
+    },
+    /// A first set is not made, because the namespace has a set in another database of the same servers.
+    OtherDatabase {
+        /// That database.
+        database: u8,
     },
     /// Too few members have given up the process before this one.
     Unconfirmed {
@@ -192,6 +204,24 @@ impl MembershipError {
                 )
                 .into(),
             ),
+            Self::MayBeCopies { original, remedy } => (
+                format!(
+                    "it has started with the data of {original} at an address that its set does not know, so these servers may be \
+                     copies, whose originals still grant leases"
+                ),
+                remedy![
+                    format!("if this is only another name of {original}, run `leasehold doctor --wait` once with the names that the set knows. If the servers have moved, "),
+                    remedy.clone()
+                ],
+            ),
+            Self::OtherDatabase { database } => (
+                format!("its namespace has a set in database {database}, and a second one would grant the same leases"),
+                remedy![
+                    format!("give each URL that database number (/{database}), or give a new application its own "),
+                    Setting::Namespace,
+                    ". For applications that have always differed only by their database, see \"Namespaces\" in docs/deploy.md"
+                ],
+            ),
             Self::Unconfirmed { missing: Some(missing) } => (
                 format!("it is a new process, and votes only after the other members have given up the old one; {missing} has not"),
                 remedy![format!("let this client reach {missing}; "), if_gone(missing)],
@@ -269,6 +299,7 @@ impl MembershipError {
                 | Self::PlaceTaken { .. }
                 | Self::Copy { .. }
                 | Self::UnknownAddress { .. }
+                | Self::MayBeCopies { .. }
                 | Self::Unconfirmed { .. }
                 | Self::TwoRecords
                 | Self::Unnamed

@@ -131,7 +131,7 @@ impl FirstSet {
         Self {
             goal,
             errors: vec![None; membership.addresses.len()],
-            membership: Membership { creates: true, ..membership },
+            membership: Membership { creates: true, declares: goal == Goal::Declare, ..membership },
             phase: Phase::Look,
             patience_ms,
             join_until: Moment::default(),

@@ -111,7 +111,7 @@ pub enum JoinRequest {
         /// The set's id.
         set: SetId,
     },
-    /// Record a further address of another member. Only accepted if the endpoint's roster has this process.
+    /// Record a further address of a member. Only accepted by this process, or if the endpoint's roster has it.
     Locate {
         /// The member's id.
         id: MemberId,
@@ -196,6 +196,11 @@ pub struct JoinReply {
     pub process: ProcessId,
     /// What it knows of the other members of an ordinary set.
     pub peers: Vec<Peer>,
+    /// The addresses by which clients have reached its own member. Empty if its record is from before library 17, and has
+    /// learned none yet.
+    pub home: Vec<Arc<str>>,
+    /// Whether the process has voted outside a quarantine, has caught up, or has accepted its set itself.
+    pub has_counted: bool,
     /// The process's roster. In a set for failovers, it has none until it has accepted one.
     pub roster: Option<Box<AcceptedRoster>>,
     /// The latest processes that were given up for others in an ordinary set, and never vote again.
@@ -216,8 +221,10 @@ pub struct JoinReply {
     pub is_recalled: bool,
     /// Whether it has the record of an ordinary set from its former primary, and has not voted since its promotion.
     pub is_inherited: bool,
-    /// If it has no set: a few other spaces in which it has one, of those that were used since it started.
+    /// If it has no set: a few other spaces in which it has one. Other namespaces count once they have been used.
     pub other_sets: Vec<Space>,
+    /// If it has not started in a set: another database in which the same namespace has one.
+    pub other_database: Option<u8>,
     /// When it may last have forgotten the start of a job.
     pub last_loss: Option<Loss>,
     /// Whether it can list all of its locks. For a while after an upgrade, some may still be keys.
@@ -243,6 +250,8 @@ impl JoinReply {
             trouble: None,
             process: ProcessId::NOBODY,
             peers: Vec::new(),
+            home: Vec::new(),
+            has_counted: false,
             roster: None,
             barred: Vec::new(),
             lack: None,
@@ -254,6 +263,7 @@ impl JoinReply {
             is_recalled: false,
             is_inherited: false,
             other_sets: Vec::new(),
+            other_database: None,
             last_loss: None,
             lists_locks: true,
             is_named: true,
@@ -328,8 +338,13 @@ impl fmt::Display for Encoded<'_> {
 }
 
 /// Parses an address in the format of a record.
-pub(crate) fn decode_address(text: &str) -> Option<Arc<str>> {
+fn decode_address(text: &str) -> Option<Arc<str>> {
     percent_decode_str(text).decode_utf8().ok().map(Into::into)
+}
+
+/// Parses addresses in the format of a record, which `|` separates.
+pub(crate) fn decode_addresses(text: &str) -> Option<Vec<Arc<str>>> {
+    text.split('|').filter(|address| !address.is_empty()).map(decode_address).collect()
 }
 
 impl Peer {
@@ -343,8 +358,7 @@ impl Peer {
         let mut parts = text.splitn(5, ':');
         let id = MemberId::from_hex(parts.next()?)?;
         // The three fields in between are for the clients of 0.2.0.
-        let addresses = parts.nth(3)?.split('|').filter(|address| !address.is_empty());
-        Some(Self { id, addresses: addresses.map(decode_address).collect::<Option<_>>()? })
+        Some(Self { id, addresses: decode_addresses(parts.nth(3)?)? })
     }
 }
 

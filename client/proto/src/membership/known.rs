@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::join::{JoinReply, JoinRequest};
+use super::succession::Redial;
 use crate::clocks::ClockOffset;
 use crate::time::Moment;
 
@@ -34,6 +35,7 @@ pub(super) struct KnownEndpoint {
     pub(super) asked: Vec<(JoinRequest, Moment)>,
     /// How many replies in a row changed nothing.
     pub(super) unchanged: u32,
+    pub(super) redial: Redial,
 }
 
 impl KnownEndpoint {

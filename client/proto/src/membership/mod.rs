@@ -96,6 +96,7 @@ pub enum NextStep {
 
 /// What a client knows about its endpoints.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Membership {
     /// The addresses in the client's list. They identify a member that lost its data.
     addresses: Vec<Arc<str>>,
@@ -106,12 +107,16 @@ pub struct Membership {
     creates: bool,
     /// Whether only an operator replaces most members of a set. Unlike `creates`, this binds commands too.
     needs_operator: bool,
+    /// Whether this is a command that declares the servers new.
+    declares: bool,
     /// The longest TTL of a set that this client creates.
     ttl_ms_max: u32,
     /// Whether such a set is made for failovers.
     creates_for_failovers: bool,
     /// Its list, if an operator wants a directory.
     creates_list: Option<SetList>,
+    /// Whether its caller replaces a connection [on request](Self::wants_redial).
+    redials: bool,
     succession: Succession,
     endpoints: Vec<KnownEndpoint>,
     sightings: Sightings,
@@ -135,12 +140,14 @@ impl Membership {
             creates_for_failovers: addresses.len() > 1
                 && addresses.iter().any(|address| address::is_found(address)),
             creates_list: None,
+            redials: false,
             succession: Succession::default(),
             addresses,
             reader: Arc::default(),
             listed_in: None,
             creates: true,
             needs_operator: false,
+            declares: false,
             ttl_ms_max,
             endpoints,
             sightings: Sightings::default(),
@@ -163,6 +170,12 @@ impl Membership {
     #[must_use]
     pub fn creating(self, creates: bool) -> Self {
         Self { creates, needs_operator: !creates, ..self }
+    }
+
+    /// For a client whose connections last. It must replace one [on request](Self::wants_redial). A command's are new anyway.
+    #[must_use]
+    pub fn redialling(self) -> Self {
+        Self { redials: true, ..self }
     }
 
     /// Says which directory lists this set, if any.

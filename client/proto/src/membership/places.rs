@@ -57,8 +57,10 @@ impl Membership {
         else {
             return true;
         };
+        let address = &self.addresses[endpoint.index()];
         let own = record.members.iter().find(|member| member.id == reply.id);
-        own.is_none_or(|own| self.is_address_of(&self.addresses[endpoint.index()], own))
+        own.is_none_or(|own| self.is_address_of(address, own))
+            || reply.home.iter().any(|known| is_same(known, address))
     }
 
     /// How to start a set that the endpoint has accepted. If any member has started, this one may too. A
@@ -80,6 +82,8 @@ impl Membership {
         };
         let missing = record.members.iter().find(|member| !accepted(member));
         if record.from.is_empty() && missing.is_none() {
+            // Of two sets that are created at once, at least one sees the other now.
+            self.check_database()?;
             return Ok(JoinRequest::Start { set: record.set, quarantine_ms });
         }
         let is_lost = |member: &Member| !accepted(member) && self.is_replaced(member);
@@ -216,9 +220,18 @@ impl Membership {
         if let Some(last) = self.sightings.beyond_list() {
             return Err(MembershipError::OutdatedList { members: addresses(&last.members) });
         }
+        self.check_database()?;
         let record =
             SetRecord { failovers, ..SetRecord::first(SetId::of(&members), self.ttl_ms_max, members) };
         self.accept(id, record.with_list(self.creates_list.clone()))
+    }
+
+    /// Refuses a first set beside one of the same namespace, because its URLs probably lack their database number.
+    fn check_database(&self) -> Result<(), MembershipError> {
+        let is_wanted =
+            self.reader.names_database || self.declares || self.replies().all(|(_, reply)| reply.is_declared);
+        let other = self.replies().find_map(|(_, reply)| reply.other_database).filter(|_| !is_wanted);
+        other.map_or(Ok(()), |database| Err(MembershipError::OtherDatabase { database }))
     }
 
     /// Accepts a first set. Members accept in the order of their ids. Otherwise, clients with different lists

@@ -107,6 +107,15 @@ impl Membership {
         trouble.with_advice(advice)
     }
 
+    /// The error of an endpoint that may be a copy of `original`, with the move that records the listed addresses.
+    pub(super) fn copies_error(&self, original: Arc<str>, record: &SetRecord) -> MembershipError {
+        let has_moved = |member: &&Member| member.address == original || !self.lists(member);
+        let old = record.members.iter().filter(has_moved).map(|member| Arc::clone(&member.address));
+        let listed = Vec::from_iter((0..self.addresses.len()).map(|place| self.url(place)));
+        let action = Action::Readdress { old: old.collect(), to: listed, ttl_ms: record.lease_ttl_ms() };
+        MembershipError::MayBeCopies { original, remedy: action.into() }
+    }
+
     /// The command that makes one new set of the listed endpoints.
     pub(super) fn move_command(&self) -> Remedy {
         // A set has an odd number of members.

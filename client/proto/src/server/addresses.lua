@@ -3,6 +3,7 @@
 --
 -- What a record says of the members besides their ids.
 --   peers      in an ordinary set: each other member's last known process, and the further addresses by which clients reach it
+--   home       the addresses by which clients reach this member. A record from before library 17 has none until a client tells one
 --   replaced   for each member that an operator has given another server, how often: its generation
 
 Members = {}
@@ -16,12 +17,16 @@ function Members.ids()
   return ids
 end
 
+function Members.read_addresses(text)
+  local addresses = {}
+  for address in gmatch(text, '[^|]+') do addresses[#addresses + 1] = address end
+  return addresses
+end
+
 function Members.read_peers(text)
   local peers = {}
   for id, process, addresses in gmatch(text, '(%x+):(%x+):([^,]*)') do
-    local peer = {process = process, addresses = {}}
-    for address in gmatch(addresses, '[^|]+') do peer.addresses[#peer.addresses + 1] = address end
-    peers[id] = peer
+    peers[id] = {process = process, addresses = Members.read_addresses(addresses)}
   end
   return peers
 end
@@ -34,12 +39,17 @@ function Members.peers_text(process_text)
   return #texts > 0 and concat(texts, ',') or '-'
 end
 
-function Members.add_address(peer, address)
-  for _, known in ipairs(peer.addresses) do
+function Members.add_address(addresses, address)
+  for _, known in ipairs(addresses) do
     if known == address then return end
   end
-  if #peer.addresses == ADDRESSES_MAX then table.remove(peer.addresses, 1) end
-  peer.addresses[#peer.addresses + 1] = address
+  if #addresses == ADDRESSES_MAX then table.remove(addresses, 1) end
+  addresses[#addresses + 1] = address
+end
+
+-- Returns a member's recorded address, or nil.
+function Members.address_of(id)
+  return match(space.members, id .. '@([^,]*)')
 end
 
 function Members.generation_of(id)

@@ -3,10 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::membership::join::{Encoded, MemberId, Peer, ProcessId, decode_address};
+use crate::membership::join::{Encoded, MemberId, Peer, ProcessId, decode_addresses};
 
 /// The number of addresses remembered for each member.
 const ADDRESSES_MAX: usize = 8;
+
+/// Adds an address, in place of the oldest if there are too many.
+pub(super) fn add_address(addresses: &mut Vec<Arc<str>>, address: &Arc<str>) {
+    if addresses.contains(address) {
+        return;
+    }
+    if addresses.len() == ADDRESSES_MAX {
+        addresses.remove(0);
+    }
+    addresses.push(Arc::clone(address));
+}
+
+/// Addresses in the format of a record.
+pub(super) fn addresses_text(addresses: &[Arc<str>]) -> String {
+    Vec::from_iter(addresses.iter().map(|address| Encoded(address).to_string())).join("|")
+}
 
 /// Each other member's last known process, and the further addresses by which clients reach it.
 #[derive(Clone, Debug, Default)]
@@ -27,13 +43,7 @@ impl Peers {
     }
 
     pub(super) fn add_address(&mut self, id: MemberId, address: &Arc<str>) {
-        let Some((_, addresses)) = self.0.get_mut(&id).filter(|(_, known)| !known.contains(address)) else {
-            return;
-        };
-        if addresses.len() == ADDRESSES_MAX {
-            addresses.remove(0);
-        }
-        addresses.push(Arc::clone(address));
+        self.0.get_mut(&id).into_iter().for_each(|(_, addresses)| add_address(addresses, address));
     }
 
     /// The other members, for a reply.
@@ -44,8 +54,7 @@ impl Peers {
     /// The field of a record.
     pub(super) fn text(&self) -> String {
         let text = |(id, (process, addresses)): (&MemberId, &(ProcessId, Vec<Arc<str>>))| {
-            let addresses = Vec::from_iter(addresses.iter().map(|address| Encoded(address).to_string()));
-            format!("{id}:{process}:{}", addresses.join("|"))
+            format!("{id}:{process}:{}", addresses_text(addresses))
         };
         if self.0.is_empty() { "-".to_owned() } else { Vec::from_iter(self.0.iter().map(text)).join(",") }
     }
@@ -56,8 +65,7 @@ impl Peers {
             let mut parts = text.splitn(3, ':');
             let id = MemberId::from_hex(parts.next()?)?;
             let process = ProcessId::from_hex(parts.next()?)?;
-            let addresses = parts.next()?.split('|').filter(|address| !address.is_empty());
-            Some((id, (process, addresses.filter_map(decode_address).collect())))
+            Some((id, (process, decode_addresses(parts.next()?)?)))
         };
         Self(peers.split(',').filter_map(known).collect())
     }

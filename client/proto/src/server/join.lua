@@ -13,7 +13,7 @@
 --   distrust SET                               go into quarantine, because the clock is off
 --   introduce SET ID PROCESS ADDRESS ...       these two are for the clients of 0.2.0: see old_clients.lua
 --   hold PROCESS MS
---   locate ID PROCESS ADDRESS                  note a further address of another member
+--   locate ID PROCESS ADDRESS                  note a further address of a member
 --   replace SET ID GENERATION ADDRESS          give a member's place to a server at this address. That member itself leaves the set
 --   leave PROCESS                              leave a set whose record came with another member's data, from a former primary,
 --                                              or from an earlier set; starts a quarantine
@@ -33,11 +33,10 @@
 -- has voted or was promoted, 1 if it is declared new, 1 if it was promoted, ms for which a job's start or mark without room in memory lasts,
 -- 1 if a client has known a set here, 1 if it has inherited its record (settle.lua), a few other spaces with a set if this one has none,
 -- why it may last have forgotten a job's start, ms since a request found its data changed, 1 if lh_copies lists every lock,
--- replaced, barred processes, what it lacks}, followed by the fields of any page.
+-- replaced, barred processes, home, 1 if this process has voted outside a quarantine or has no predecessor to wait for,
+-- another database in which the namespace has a set if this one has not started in any or -1, what it lacks}, followed by the fields of any page.
 -- Flags are otherwise 0. Strings may be empty.
 -- The trouble does not apply in a set for failovers.
-
-local OTHER_SETS_MAX = 3
 
 local function is_id(text)
   return text and #text == 16 and match(text, '^%x+$')
@@ -77,6 +76,7 @@ local function read_set(started, set, id, ttl, members, from, replaced)
   doubt_record()
   space.started, space.set, space.id, space.ttl_ms, space.members, space.from = started, set, id, ttl_ms, members, from
   space.peers, space.replaced, space.is_founder, space.inherited_until_us = {}, replaced or '-', started == '0', 0
+  space.home = {Members.address_of(id)}
   if space.is_founder then space.counted_us = max(space.counted_us, 1) end -- it has no predecessor
   -- The process has forgotten whom it gave up, so rosters must not take it for the same.
   space.process, space.barred, space.lack = Members.draw_process(), '', nil
@@ -91,6 +91,7 @@ local function leave_set(reason)
   end
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = random_id(), '-', '0', 0, '-', '-'
   space.peers, space.replaced, space.roster, space.lack, space.inherited_until_us = {}, '-', nil, nil, 0
+  space.home = {}
   write_record()
 end
 
@@ -100,18 +101,6 @@ local function withdraw()
   -- A first set that it has accepted could start at any later time, without a wait.
   if space.set ~= '-' and space.from == '-' then leave_set() end
   doubt_address()
-end
-
--- A client that finds no set may have a wrong database number or namespace.
-local function other_sets()
-  if space.set ~= '-' then return '' end
-  local names = {}
-  for name, of in pairs(spaces) do
-    if of.voter and redis.acl_check_cmd('GET', of.member) then names[#names + 1] = name end
-    if #names == OTHER_SETS_MAX then break end
-  end
-  table.sort(names)
-  return concat(names, ' ')
 end
 
 local requests = {
@@ -197,7 +186,7 @@ local requests = {
   replace = function(set, id, generation, address)
     check_address(address)
     if not (is_id(id) and match(generation or '', '^[1-9]%d?%d?%d?%d?%d?$')) then error({err = 'ERR expected SET ID GENERATION ADDRESS'}) end
-    local earlier = space.set == set and space.voter and match(space.members, id .. '@([^,]*)')
+    local earlier = space.set == set and space.voter and Members.address_of(id)
     local steps = tonumber(generation) - Members.generation_of(id)
     if not earlier or steps < 0 or steps == 0 and earlier == address then return end
     if id == space.id then return leave_set('an operator has given its place to another server') end
@@ -243,13 +232,15 @@ local requests = {
 
 local function describe(exact_us)
   local left_ms = quarantine_left_ms()
+  local other_sets, other_database = find_other_sets()
   local may_have_voted = has_voted[space.name] or space.is_promoted or space.is_recalled
   return {exact_us, LIBRARY_VERSION, space.voter or '', space.id, space.set, space.ttl_ms, space.members, space.from, left_ms,
     left_ms > 0 and space.quarantine_reason or '', replication or '', space.process, Members.peers_text(OldClients.peer_text), roster_text(),
     space.is_precaution and 1 or 0, votes_left_ms(), may_have_voted and 1 or 0, space.is_declared and 1 or 0, space.is_promoted and 1 or 0,
     max(space.uncopied_until_us - now_us, 0) / 1000, space.is_recalled and 1 or 0, space.voted_us < space.inherited_until_us and 1 or 0,
-    other_sets(), space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
-    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred, lack_text()}
+    other_sets, space.lost_job_us > max(space.firm_until_us, space.doubt_us) and 'keys were evicted or deleted' or space.quarantine_reason,
+    max(now_us - space.noticed_us, 0) / 1000, now_us >= space.keys_until_us and 1 or 0, space.replaced, space.barred,
+    concat(space.home, '|'), space.counted_us > 0 and 1 or 0, other_database, lack_text()}
 end
 
 local function join(arguments)

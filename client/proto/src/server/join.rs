@@ -5,7 +5,7 @@ use super::keyspace::Keyspace;
 use super::library::LIBRARY_VERSION;
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX, quarantine_for_ms};
 use crate::Space;
-use crate::membership::join::{JoinReply, JoinRequest, Loss, MemberId, OTHER_SETS_MAX, Quarantine};
+use crate::membership::join::{JoinReply, JoinRequest, Loss, MemberId, Quarantine};
 use crate::validity::TTL_MS_MAX;
 use crate::wire::library_texts;
 
@@ -188,9 +188,6 @@ impl LibraryMemory {
     /// The reply to a membership request, whose caller may have got the turn to carry pages.
     pub(super) fn describe(&self, space: &Space, has_turn: bool, now_us: u64) -> JoinReply {
         let (admission, trouble, has_voted) = (&self.spaces[space], self.trouble, self.voted.contains(space));
-        let others =
-            self.spaces.iter().filter(|(other, admission)| *other != space && admission.voter.is_some());
-        let other_sets = Vec::from_iter(others.map(|(other, _)| other.clone()).take(OTHER_SETS_MAX));
         let left_ms = admission.quarantine_left_ms(now_us);
         let (reason, is_precaution) = (admission.quarantine_reason.into(), admission.is_precaution);
         JoinReply {
@@ -203,6 +200,8 @@ impl LibraryMemory {
             trouble: trouble.map(library_texts::trouble),
             process: admission.process,
             peers: admission.peers.list(),
+            home: admission.home.clone(),
+            has_counted: admission.counted_us > 0,
             roster: (admission.roster.as_ref())
                 .map(|own| Box::new(own.accepted(now_us, admission.votes_left_ms(now_us)))),
             barred: admission.barred.clone(),
@@ -214,7 +213,8 @@ impl LibraryMemory {
             uncopied_start_ms: admission.uncopied_until_us.saturating_sub(now_us) / 1_000,
             is_recalled: admission.is_recalled,
             is_inherited: admission.voted_us < admission.inherited_until_us,
-            other_sets: if admission.set.is_none() { other_sets } else { Vec::new() },
+            other_sets: self.other_sets(space),
+            other_database: self.other_database(space),
             last_loss: Some(Loss {
                 reason: if admission.lost_job_us > admission.doubt_until_us() {
                     "keys were evicted or deleted"

@@ -77,6 +77,7 @@ mod keyspace;
 pub mod library;
 mod locks;
 mod notes;
+mod other_sets;
 mod pages;
 mod queue;
 mod record;

@@ -56,7 +56,7 @@ function OldClients.introduce(id, process, address)
       Entries.set(at, process .. ':0')
       space.roster.outlasted_us[at] = peer.outlasted_us or 0 -- the applicant has never counted
     end
-    if address ~= '-' then Members.add_address(peer, address) end
+    if address ~= '-' then Members.add_address(peer.addresses, address) end
   elseif process ~= peer.next and now_us - max(peer.objected_us or 0, peer.next and peer.claimed_us or 0) >= OBJECTION_US then
     -- Each change makes all clients introduce their processes again. OBJECTION_US limits how often, if they reach two new ones. A new
     -- applicant inherits the due time of one that has never counted. The last application counts too, so a replaced process cannot

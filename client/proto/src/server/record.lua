@@ -2,16 +2,16 @@
 -- luacheck: globals new_space forget_spaces read_record clock_by_record write_record hold_votes outlasting_ms start_quarantine
 -- luacheck: globals quarantine_for_ms
 -- luacheck: globals handle_loss quarantine_left_ms wait_for_memory wait_with_others end_quarantine space vote_tally job_tally
--- luacheck: read globals random_id call match find sub format min max floor now_us TTL_MS_MAX new_notes Members
+-- luacheck: read globals random_id call concat match find sub format min max floor now_us TTL_MS_MAX new_notes Members
 --
 -- Admission record and witness. The record is stored in the data, under lh:member, and in this library's memory:
 --   v=4 witness=W id=ID set=SET started=0|1 ttl=MS members=ID@ADDRESS,... from=SET,... until=US view=N peers=ID:PROCESS:ADDRESS|...,...
---   promotion=P firm=US replaced=ID:N,...
+--   promotion=P firm=US home=ADDRESS|... replaced=ID:N,...
 -- W is a random text, replaced whenever memory and data disagree. Memory is lost on a restart, and when another server's data replaces
 -- this one's. So while both records are equal, this process has all of its member's votes. Otherwise it goes into quarantine: it does not
 -- vote until every lease that it voted for has ended, or it has caught up. So locks may be only in memory: losing them starts a quarantine.
 -- `until` is the end of a running quarantine, which may outlast that new one. Catching up does not end it before `firm`.
--- `view` counts the changes that clients must see before they get another vote. For `peers` and `replaced`, see addresses.lua.
+-- `view` counts the changes that clients must see before they get another vote. For `peers`, `home` and `replaced`, see addresses.lua.
 -- P names the last promotion of the process that wrote the record, or is 0: see settle.lua.
 -- In a set that is made for failovers (roster.lua), the members begin with `failovers;`. Clients that do not know its rules cannot read that.
 
@@ -75,7 +75,7 @@ function new_space(name, earlier)
     process = nil,            -- a random id of this process; a server with a copy of the data has another
     voted_us = now_us,        -- when the last batch ran, or when this process started
     counted_us = 0,           -- when it last voted outside a quarantine, or took over its predecessor's votes
-    view = 0, peers = {},
+    view = 0, peers = {}, home = {},
     failovers = false,        -- whether the set is made for failovers
     roster = nil, barred = '', -- which processes vote together, and which never again: see entries.lua
     lack = nil,               -- what it has still to copy: see catch_up.lua
@@ -109,7 +109,7 @@ function read_record(text)
   space.quarantine_until_us = min(tonumber(until_us), now_us + QUARANTINE_MS_MAX * 1000)
   space.quarantine_reason, space.doubt_us = 'it restarted in quarantine', space.quarantine_until_us
   space.firm_until_us = min(tonumber(match(text, ' firm=(%d+)') or until_us), space.quarantine_until_us)
-  space.replaced = match(text, ' replaced=(%S+)') or '-'
+  space.home, space.replaced = Members.read_addresses(match(text, ' home=(%S*)') or ''), match(text, ' replaced=(%S+)') or '-'
   space.id, space.set, space.started, space.ttl_ms, space.members, space.from = id, set, started, tonumber(ttl), members, from
   local view, peers = match(text, ' view=(%d+) peers=(%S+)')
   if view then space.view, space.peers = tonumber(view), Members.read_peers(peers) end
@@ -141,9 +141,10 @@ function write_record()
   space.marked = space.voter and space.voter .. '+'
   space.record, space.expires_ms = nil, 0 -- if the write fails, memory must not say that it succeeded
   local record = format('v=4 witness=%s id=%s set=%s started=%s ttl=%d members=%s from=%s until=%.0f view=%d peers=%s promotion=%s'
-    .. ' firm=%.0f replaced=%s',
+    .. ' firm=%.0f home=%s replaced=%s',
     space.witness, space.id, space.set, space.started, space.ttl_ms, space.members, space.from,
-    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0), space.replaced)
+    space.quarantine_until_us, space.view, Members.peers_text(last_process), promotion_id, max(space.firm_until_us, 0),
+    concat(space.home, '|'), space.replaced)
   local expires_ms = random_expiry_ms()
   call('SET', space.member, record, 'PXAT', format('%.0f', expires_ms))
   space.record, space.expires_ms = record, expires_ms

@@ -1,6 +1,8 @@
 //! The admission record of one space, and the state that belongs to it: `record.lua` in Rust.
 
-use super::addresses::Peers;
+use std::sync::Arc;
+
+use super::addresses::{Peers, addresses_text};
 use super::budget::Usage;
 use super::catch_up::Copying;
 use super::entries::Entries;
@@ -8,7 +10,7 @@ use super::keyspace::{Keyspace, Value};
 use super::votes::Votes;
 use super::waiters::Queues;
 use crate::Space;
-use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord};
+use crate::membership::join::{MemberId, ProcessId, SetId, SetRecord, decode_addresses};
 use crate::validity::TTL_MS_MAX;
 
 /// If a server forgot its last token, tokens still grow after this time, as long as clocks differ by less
@@ -71,6 +73,8 @@ pub(super) struct AdmissionRecord {
     /// When it last voted outside a quarantine, or took over its predecessor's votes.
     pub(super) counted_us: u64,
     pub(super) peers: Peers,
+    /// The addresses by which clients reach this member.
+    pub(super) home: Vec<Arc<str>>,
     /// Counts the changes that clients must see before they get another vote.
     pub(super) view: u64,
     pub(super) roster: Option<Entries>,
@@ -144,6 +148,7 @@ impl AdmissionRecord {
             voted_us: 0,
             counted_us: 0,
             peers: Peers::default(),
+            home: Vec::new(),
             view: 0,
             roster: None,
             barred: Vec::new(),
@@ -177,6 +182,7 @@ impl AdmissionRecord {
         let peers = Peers::parse(next("peers").unwrap_or_default());
         let promotion = next("promotion").and_then(|id| u64::from_str_radix(id, 16).ok());
         let firm_us = next("firm").and_then(|firm| firm.parse().ok()).unwrap_or(until_us);
+        let home = next("home").and_then(decode_addresses).unwrap_or_default();
         let replaced = next("replaced").unwrap_or("-");
         if version != "4" {
             return None;
@@ -191,6 +197,7 @@ impl AdmissionRecord {
             view,
             quarantine_reason: "it restarted in quarantine",
             peers,
+            home,
             promotion,
             ..Self::blank(id)
         };
@@ -310,7 +317,7 @@ impl AdmissionRecord {
         self.set = None;
         self.voter = None;
         self.inherited_until_us = 0;
-        (self.peers, self.roster, self.lack) = (Peers::default(), None, None);
+        (self.peers, self.home, self.roster, self.lack) = (Peers::default(), Vec::new(), None, None);
         self.write(keys, space, now_us);
     }
 
@@ -318,6 +325,8 @@ impl AdmissionRecord {
     pub(super) fn enter(&mut self, record: &SetRecord, process_bits: u64, is_founder: bool) {
         self.set = Some(record.clone());
         (self.peers, self.roster, self.lack, self.barred) = (Peers::default(), None, None, Vec::new());
+        self.home =
+            Vec::from_iter(record.place_of(self.id).map(|at| Arc::clone(&record.members[at].address)));
         self.is_founder = is_founder;
         // A founder has no predecessor.
         self.counted_us = self.counted_us.max(is_founder.into());
@@ -356,7 +365,8 @@ impl AdmissionRecord {
         let replaced = self.set.as_ref().map_or_else(|| "-".to_owned(), SetRecord::replaced_text);
         self.record = format!(
             "v=4 witness={witness} id={id} {rest} until={until_us} view={view} peers={peers} promotion={promotion:x} \
-             firm={firm_until_us} replaced={replaced}"
+             firm={firm_until_us} home={} replaced={replaced}",
+            addresses_text(&self.home)
         );
         keys.set(&space.member_key(), Value::Text(self.record.clone()), None, now_us / 1_000);
     }

@@ -59,8 +59,11 @@ end
 
 -- Notes a further address of a member, if this is its process.
 function locate(id, process, address)
+  if id == space.id and process == space.process and space.voter then return Members.add_address(space.home, address) end
   local peer = space.roster and space.peers[id]
-  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then Members.add_address(peer, address) end
+  if peer and Entries.process_of(space.roster.entries[Entries.place_of(id)] or '') == process then
+    Members.add_address(peer.addresses, address)
+  end
 end
 
 -- Returns how long a lease may last that has a vote of this member, or -1 if this process cannot tell. Its own votes end with its

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::addresses::add_address;
 use super::entries::{ALL_HEARD, Entries};
 use super::record::{AdmissionRecord, QUARANTINE_MS_MAX, QUARANTINE_MS_MIN, outlasting_ms};
 use crate::membership::join::{MemberId, ProcessId};
@@ -57,7 +58,9 @@ impl AdmissionRecord {
     /// Notes a further address of a member, if this is its process.
     pub(super) fn locate(&mut self, id: MemberId, process: ProcessId, address: &Arc<str>) {
         let entry = self.roster.as_ref().zip(self.place_of(id)).map(|(own, at)| own.roster.entries[at]);
-        if entry.is_some_and(|entry| entry.process == process) {
+        if (id, process) == (self.id, self.process) && self.voter.is_some() {
+            add_address(&mut self.home, address);
+        } else if entry.is_some_and(|entry| entry.process == process) {
             self.peers.add_address(id, address);
         }
     }

@@ -20,7 +20,9 @@ use self::lock_record::{Lock, LockRecord};
 use self::operation::{Action, HandOver, Notification, Operation, Reply};
 use self::space::Space;
 use super::fence::{FencingToken, OwnerId};
-use super::membership::join::{JoinReply, Loss, MemberId, Peer, ProcessId, Quarantine, SetRecord};
+use super::membership::join::{
+    JoinReply, Loss, MemberId, Peer, ProcessId, Quarantine, SetRecord, decode_addresses,
+};
 use super::membership::page::{Lack, Note, NoteKind, Page};
 use super::membership::roster::AcceptedRoster;
 use super::name::LeaseName;
@@ -165,6 +167,9 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
     let replaced = text(fields.next())?;
     let record = record.map(|record| record.with_replaced(&replaced).ok_or(WireError)).transpose()?;
     let barred = text(fields.next())?.split(',').filter_map(ProcessId::from_hex).collect();
+    let home = decode_addresses(&text(fields.next())?).ok_or(WireError)?;
+    let has_counted = flag(fields.next())?;
+    let other_database = u8::try_from(integer(fields.next())?).ok();
     let lack = text_or_none(fields.next())?.map(|text| Lack::parse(&text).ok_or(WireError)).transpose()?;
     let page = decode_page(fields)?;
     let quarantine = (left_ms > 0).then_some(Quarantine { left_ms, reason, is_precaution });
@@ -178,6 +183,8 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         trouble,
         process,
         peers,
+        home,
+        has_counted,
         roster,
         barred,
         lack,
@@ -189,6 +196,7 @@ pub fn decode_join<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Jo
         is_recalled,
         is_inherited,
         other_sets,
+        other_database,
         last_loss,
         lists_locks,
         is_named: true,

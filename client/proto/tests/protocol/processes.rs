@@ -215,6 +215,47 @@ fn while_a_member_is_missing_a_restarted_server_votes_only_at_an_address_that_wa
     }
 }
 
+/// With the third member, two copies would be a majority beside the two originals.
+#[test]
+fn two_new_processes_at_unknown_addresses_get_no_place() {
+    for ways in [[3, 4, 2], [3, 4, 5]] {
+        let mut servers = start();
+        (0..3).for_each(|member| servers.copy(member, member + 3));
+        let third = if ways[2] == 2 { "c:1" } else { "f:1" };
+        let outcome = Client::new(["d:1", "e:1", third], ways).settle(&mut servers);
+        let is_refused = |one: &Result<_, _>| matches!(one, Err(MembershipError::MayBeCopies { .. }));
+        assert!(outcome[..2].iter().all(is_refused), "{outcome:?}");
+        assert_eq!(Client::usual().settle(&mut servers), ALL_VOTE);
+    }
+}
+
+#[test]
+fn addresses_that_were_in_use_outlast_a_restart_of_all_members() {
+    let mut servers = start();
+    let other = || Client::new(["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"], [0, 1, 2]);
+    assert_eq!(other().settle(&mut servers), ALL_VOTE);
+    (0..3).for_each(|member| servers.reboot(member));
+    assert_eq!(other().settle(&mut servers), ALL_VOTE);
+}
+
+/// In a set for failovers, the old process may enter again, but only if the address still leads to it.
+#[test]
+fn a_process_that_was_given_up_is_proposed_only_after_a_new_dial() {
+    let mut servers = Set::declared_new(3, 3_000, true);
+    let mut old = Client::usual();
+    old.membership = old.membership.for_failovers(true).redialling();
+    assert_eq!(old.settle(&mut servers), ALL_VOTE);
+    servers.copy(0, 3);
+    let mut new = Client::new(["a:1", "b:1", "c:1"], [3, 1, 2]);
+    assert_eq!(new.settle(&mut servers), ALL_VOTE);
+
+    assert!(old.settle(&mut servers)[0].is_err() && old.membership.wants_redial(id(0)));
+    assert_eq!(new.settle(&mut servers), ALL_VOTE);
+    old.membership.handle_dial(at_ms(servers.now_ms), id(0));
+    assert_eq!(old.settle(&mut servers), ALL_VOTE);
+    assert!(!old.membership.wants_redial(id(0)));
+}
+
 #[test]
 fn an_idle_client_does_not_bring_back_a_process_that_is_gone() {
     let mut servers = start();

@@ -350,6 +350,9 @@ fn joined() -> Vec<Owned> {
         Owned::Int(1),
         Owned::text("-"),
         Owned::text(""),
+        Owned::text("10.0.0.1:6379|a%7Cb:1"),
+        Owned::Int(1),
+        Owned::Int(-1),
         Owned::text(""),
     ]
 }
@@ -370,6 +373,8 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
         Some(Quarantine { left_ms: 20, reason: "it restarted".into(), is_precaution: false })
     );
     assert_eq!((reply.trouble, reply.lists_locks, reply.page), (None, true, None));
+    assert_eq!(reply.home, ["10.0.0.1:6379".into(), "a|b:1".into()]);
+    assert_eq!((reply.has_counted, reply.other_database), (true, None));
     // A later library may put further fields before a page.
     let page = [Owned::Int(7), Owned::text("page"), Owned::Int(1), Owned::Int(2), Owned::Int(-3)];
     let page = decode(&Vec::from_iter(joined().into_iter().chain(page))).unwrap().page.unwrap();

@@ -621,10 +621,18 @@ impl Link {
     }
 
     /// Reports the silence if it has changed.
-    pub(super) fn publish_silence(&mut self, now: Moment, is_urgent: bool, events: &mut Events) {
+    pub(super) fn publish_silence(
+        &mut self,
+        now: Moment,
+        is_urgent: bool,
+        common: &Common,
+        events: &mut Events,
+    ) {
         let is_doubted = self.calls.is_silent() || self.doubted_at > self.calls.answered_at();
         let silence = if is_urgent {
             Silence::Urgent
+        } else if common.membership.wants_redial(self.id) && self.session.is_up() {
+            Silence::GivenUp
         } else if is_doubted && self.session.is_up() {
             Silence::Lasting
         } else {

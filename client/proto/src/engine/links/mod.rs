@@ -249,7 +249,7 @@ impl Links {
             links: membership.quorum().ids().map(Link::new).collect(),
             dials: Dials::new(membership.quorum().all(), dial_deadline),
             common: Common {
-                membership: membership.for_failovers(params.failovers),
+                membership: membership.for_failovers(params.failovers).redialling(),
                 clock_alarm: ClockAlarm::default(),
                 gate: None,
                 deliveries: VecDeque::new(),
@@ -441,7 +441,7 @@ impl Links {
         for link in &mut self.links {
             let redial_at = redial_at.filter(|_| is_timeout || link.is_urgent());
             let is_urgent = redial_at.and_then(|at| link.urgent_at(timing, at)).is_some_and(|at| at <= now);
-            link.publish_silence(now, is_urgent, events);
+            link.publish_silence(now, is_urgent, &self.common, events);
         }
     }
 

@@ -234,7 +234,7 @@ impl Session {
             && is_new
         {
             self.epoch = Some(epoch);
-            membership.forget(now, self.endpoint);
+            membership.handle_dial(now, self.endpoint);
             self.watch.reset();
             self.joining = None;
             self.doubt_until = None;

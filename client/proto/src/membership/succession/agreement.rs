@@ -36,7 +36,7 @@ impl<'a> Present<'a> {
     }
 
     /// Whether it counts another process as this member. One that has just restarted has only what an old record may say.
-    fn disputes(&self, member: usize, process: ProcessId) -> bool {
+    pub(super) fn disputes(&self, member: usize, process: ProcessId) -> bool {
         let has_restarted = self.reply.lack.is_some() && self.reply.quarantine.is_some();
         let roster = self.roster().filter(|roster| roster.epoch > 0 || !has_restarted);
         let named = roster.and_then(|roster| roster.entries.get(member));
@@ -167,7 +167,9 @@ impl Membership {
         };
         let witnesses = Vec::from_iter(self.present(record).filter(is_witness));
         let confirmed = |one @ Present { endpoint, member, reply }: Present<'_>| {
-            let roster = one.roster().filter(|_| one.is_confirmed_beside(&witnesses))?;
+            let roster = one
+                .roster()
+                .filter(|_| one.is_confirmed_beside(&witnesses) && !self.may_be_copy(endpoint))?;
             let is_own = roster.entries.get(member)?.process == reply.process;
             is_own.then(|| Confirmed { endpoint, member, roster: roster.clone() })
         };

@@ -2,7 +2,7 @@
 //! when its data was copied. Each process has a [roster](super::roster).
 //!
 //! * `agreement`: whose votes count together. `proposals`: brings a new process into the rosters. `strays`: servers whose
-//!   record is not that of their place.
+//!   record is not that of their place. `addresses`: copies at other addresses, and old servers whose names lead elsewhere.
 //!
 //! Exclusion needs three things of a client. It counts votes together only if their processes agree on each other's
 //! entries. It confirms a process only after it has seen the other members accept it. And it shortens that process's wait
@@ -37,16 +37,17 @@
 //! vote. Without that time from every member, the new process waits 31 s, whatever TTL its record names. A reported time depends on the
 //! reporting member's clock. If that clock has jumped forward, and clients notice only later, the new process may vote too early.
 
+mod addresses;
 mod agreement;
 mod proposals;
 mod strays;
 
 use std::sync::Arc;
 
+pub(super) use self::addresses::Redial;
 use self::agreement::Agreement;
 use self::proposals::Progress;
-use super::address::is_same;
-use super::join::{JoinReply, JoinRequest, Member, SetRecord};
+use super::join::{JoinReply, Member, SetRecord};
 use super::{Membership, MembershipError, Next, is_in};
 use crate::quorum::{EndpointId, EndpointSet};
 use crate::time::Moment;
@@ -69,6 +70,8 @@ impl Membership {
         self.forget_replaced();
         let Some(record) = &self.set else { return };
         let group = self.largest_group(record);
+        self.follow_given_up(&group);
+        let Some(record) = &self.set else { return };
         let progress = self.progress(&self.succession.progress, now, record, &group);
         let is_incomplete = self.present(record).count() > group.len();
         let Succession { agreement, incomplete_since, .. } = &mut self.succession;
@@ -107,21 +110,6 @@ impl Membership {
         }
     }
 
-    /// The request that tells a member of an ordinary set how this client reaches another one. A server that loses its data
-    /// is known only by its address.
-    fn unknown_address(&self, endpoint: EndpointId, reply: &JoinReply) -> Option<JoinRequest> {
-        let record =
-            reply.record.as_ref().filter(|own| !own.failovers && self.undisputed().contains(endpoint))?;
-        self.undisputed().iter().filter(|&other| other != endpoint).find_map(|other| {
-            let (JoinReply { id, process, .. }, address) =
-                (self.reply(other)?, &self.addresses[other.index()]);
-            let learned = reply.peers.iter().filter(|peer| peer.id == *id).flat_map(|peer| &peer.addresses);
-            let mut known = learned.chain([&record.members.get(record.place_of(*id)?)?.address]);
-            let request = || JoinRequest::Locate { id: *id, process: *process, address: Arc::clone(address) };
-            (!known.any(|known| is_same(known, address))).then(request)
-        })
-    }
-
     /// The endpoints whose votes in a pending round may be those of a process that the endpoint does not count, whose reply
     /// to a [`JoinRequest`] was handled last. Each is reported once.
     #[must_use]
@@ -146,6 +134,9 @@ impl Membership {
             let original = Arc::clone(&record.members[place].address);
             if self.is_barred(reply.process) {
                 return Some(MembershipError::Copy { original });
+            }
+            if self.is_among_copies(endpoint, record) {
+                return Some(self.copies_error(original, record));
             }
             if !record.failovers && !self.is_at_home(endpoint) && self.succession.progress.missing().is_some()
             {

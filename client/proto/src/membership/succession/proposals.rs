@@ -107,8 +107,12 @@ impl Membership {
 
     fn candidates<'a>(&'a self, record: &'a SetRecord, group: &[Confirmed]) -> Vec<Option<Present<'a>>> {
         let is_in_group = |one: &Present<'_>| group.iter().any(|kept| kept.endpoint == one.endpoint);
-        let takes_part =
-            |one: &Present<'_>| self.takes_part(one, record) && (one.reply.is_named || is_in_group(one));
+        let takes_part = |one: &Present<'_>| {
+            self.takes_part(one, record)
+                && (one.reply.is_named || is_in_group(one))
+                && !self.wants_redial(one.endpoint)
+                && !self.is_among_copies(one.endpoint, record)
+        };
         // Of two servers with one member's data, the one that votes keeps the place.
         let best = |member| {
             let twins = self.present(record).filter(|one| one.member == member && takes_part(one));
