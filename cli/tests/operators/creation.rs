@@ -46,7 +46,9 @@ fn a_stray_database_number_is_named_by_each_command() {
         assert!(told.contains("it belongs to no set") && told.contains("leasehold doctor"), "{told}");
         assert!(!told.contains("nobody") && !told.contains("--holders"), "{told}");
     }
-    let told = succeed("members create", &stray);
+    let told = fail("members create", &stray);
+    assert!(told.contains("its namespace has a set in database 0"), "{told}");
+    let told = succeed("members create --namespace shop", &stray);
     assert!(told.contains("other sets: namespace lh in database 0"), "{told}");
 }
 

@@ -9,7 +9,7 @@ use crate::lists::{advised, fail, run, succeed};
 
 /// A set behind three names, and servers that can take them.
 struct Named {
-    _old: RedisServers,
+    old: RedisServers,
     new: RedisServers,
     names: [Proxy; 3],
     urls: String,
@@ -25,7 +25,7 @@ impl Named {
         let names = old.servers().each_ref().map(|server| Proxy::start(server.port()).unwrap());
         let urls = names.each_ref().map(Proxy::url).join(",");
         succeed(&format!("members new {made}"), &urls);
-        Self { _old: old, new, names, urls }
+        Self { old, new, names, urls }
     }
 
     fn repoint(&self, places: &[usize]) {
@@ -111,7 +111,9 @@ fn one_empty_server_is_restored_and_so_are_two_if_clients_create_sets() {
 async fn a_client_that_still_reaches_the_old_server_is_told_that_it_was_given_up() {
     let set = Named::start();
     let patience = Duration::from_secs(10);
-    let builder = Client::builder().endpoints(set.urls.split(',')).connect_timeout(patience);
+    // As if its name service kept giving the old answer.
+    let urls = [set.names[0].url(), set.names[1].url(), set.old.servers()[2].url()];
+    let builder = Client::builder().endpoints(urls).connect_timeout(patience);
     let client = builder.request_timeout(patience).connect().await.unwrap();
     let lease = client.lease("job").wait(patience).acquire().await.unwrap();
     succeed("doctor --wait", &set.urls);

@@ -100,6 +100,7 @@ pub(super) fn member(now: Moment, endpoint: EndpointId) -> JoinReply {
         server_time_us: now.as_nanos() / 1_000,
         voter: Some("voter".into()),
         record: Some(SetRecord::first(SetId::new(1), 30_000, members.collect())),
+        home: vec!["home".into()],
         process,
         roster: Some(Box::new(accepted)),
         ..JoinReply::blank(MemberId::new(endpoint.index() as u64 + 1))

@@ -17,8 +17,11 @@ async fn server_with_set() -> Server {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_is_admitted_by_the_replies_to_its_first_write() {
-    let server = server_with_set().await;
+    let server = common::lone_server();
     let link = Proxy::start(server.port()).unwrap();
+    // The first client with another address would tell it to the server.
+    admin::declare_new(Client::builder().endpoints([link.url()])).await.unwrap();
+    server.ask("CONFIG RESETSTAT").unwrap();
     let stall = link.begin(LinkDirection::ToNode, LinkFault::Stall);
     let builder = Client::builder().endpoints([link.url()]).connect_timeout(Duration::from_secs(60));
     let client = builder.connect_lazy().unwrap();

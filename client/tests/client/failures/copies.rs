@@ -69,10 +69,11 @@ async fn a_copied_data_folder_gives_no_second_vote() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_upgraded_server_takes_the_place_of_an_old_process_that_still_runs() {
     let mut servers = servers().await;
-    let way = Proxy::start(servers.servers()[0].port()).unwrap();
+    // One client's name service keeps giving the old answer.
+    let [way, stale] = [(); 2].map(|()| Proxy::start(servers.servers()[0].port()).unwrap());
     let [_, second, third] = servers.urls();
-    let urls = [way.url(), second, third];
-    let old = common::connect(builder(urls.clone())).await;
+    let urls = [way.url(), second.clone(), third.clone()];
+    let old = common::connect(builder([stale.url(), second, third])).await;
     let kept = old.lease("kept").acquire().await.unwrap();
 
     let upgraded = servers.servers()[0].copy().unwrap();
@@ -100,6 +101,7 @@ async fn an_upgraded_server_takes_the_place_of_an_old_process_that_still_runs() 
     let is_refused = || old.endpoints()[0].state.to_string().contains("given this server up");
     common::eventually("the old process is barred", is_refused).await;
 
+    stale.set_target(upgraded.port());
     servers.server(0).kill().unwrap();
     common::ready(&old, 3).await;
     until_ready(&upgraded).await;

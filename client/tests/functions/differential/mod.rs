@@ -253,6 +253,9 @@ impl Pair {
                 roster,
                 // A demoted server gets no data here, which only the library sees. Real replicas test this elsewhere.
                 is_inherited: false,
+                // A store has no databases, so it does not see a record that was swapped into another one.
+                other_sets: Vec::new(),
+                other_database: None,
                 // Only the store's clock stands still between two calls.
                 last_loss: reply
                     .last_loss

@@ -162,6 +162,7 @@ impl World {
             server_time_us: self.now.as_nanos() / 1_000,
             voter: record.is_some().then(|| "voter".into()),
             record,
+            home: vec![member(endpoint.index() as u64 + 1).address],
             quarantine: (self.quarantined == Some(endpoint)).then(|| Quarantine {
                 left_ms: QUARANTINE_MS,
                 reason: "it lost its data".into(),
