@@ -1,19 +1,21 @@
 # Three independent servers for a lease client: no replication, no cluster.
-# deploy/compose runs `docker compose`, or else `docker-compose` 1.29. The first line gives both the same volumes.
+# With Compose 1.29, write `docker-compose` in place of `docker compose`.
 #
-#   echo COMPOSE_PROJECT_NAME=leasehold >>.env
-#   deploy/compose up -d
+#   docker compose up -d
 #   cargo run -p leasehold-cli -- members create --endpoints redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003
-#   deploy/compose --profile observe down -v    # -v removes the data as well
+#   docker compose --profile observe down -v    # -v removes the data as well
 #
 # loadgen without Rust. The first use builds its image, and reports go to results/:
-#   deploy/compose run --rm loadgen run --scenario gc-pause
+#   docker compose run --rm loadgen run --scenario gc-pause
 #
 # Prometheus at http://localhost:9090 and Grafana at http://localhost:3000, and a service for them to show:
-#   deploy/compose --profile observe up -d
+#   docker compose --profile observe up -d
 #   LEASEHOLD_ENDPOINTS=redis://127.0.0.1:7001,redis://127.0.0.1:7002,redis://127.0.0.1:7003 cargo run -p leasehold-once --example metrics -- 0.0.0.0:9464
 #
 # Settings belong in the file .env, which git ignores. If you give one to a single command, the next `up` undoes it.
+#
+# Other ports than 7001 to 7003. Choose them before you create the set, because servers at new addresses count as copies:
+#   printf '%s\n' LEASEHOLD_PORT_1=7101 LEASEHOLD_PORT_2=7102 LEASEHOLD_PORT_3=7103 >>.env
 #
 # Valkey instead of Redis. Remove the data first, as above: neither promises to read the other's files.
 #   echo LEASEHOLD_IMAGE=valkey/valkey:9 >>.env
@@ -25,7 +27,7 @@
 # Name that file and the user of the health checks, and start again. This restarts all three, which pauses grants for 31 s:
 #   printf '%s\n' LEASEHOLD_USERS=/etc/leasehold/users.acl LEASEHOLD_USER=leasehold-operator >>.env && chmod 600 .env
 #   sed -n 's/^ACL SETUSER leasehold-operator .*>/LEASEHOLD_PASSWORD=/p' ~/leasehold-users >>.env
-#   deploy/compose up -d
+#   docker compose up -d
 #
 # One machine is for trying things out. In production each server has a machine of its own: three processes that
 # share a power supply fail together, and a step of their shared clock can give a lease to two holders.
@@ -39,8 +41,8 @@ x-server: &server
     # A restarted server keeps its place in the set, its largest fencing token, and the starts of scheduled jobs.
     - --appendonly
     - "yes"
-    # A crash of the machine can lose the last second. The quarantine after each restart covers that, so a flush with
-    # every write ("always") would only cost time.
+    # A crash of the machine can lose the last second. A restarted server catches up or waits in any case, so a flush
+    # with every write ("always") would only cost time.
     - --appendfsync
     - everysec
     # No snapshots beside it: one from minutes ago could bring back an earlier set.
@@ -82,7 +84,7 @@ x-server: &server
     interval: 5s
     timeout: 2s
     retries: 3
-    # A restarted server does not vote for slightly longer than the set's longest TTL, which is at most 30 s. That is no failure.
+    # A server that cannot catch up does not vote for slightly longer than the set's longest TTL, which is at most 30 s. That is no failure.
     start_period: 40s
   restart: unless-stopped
 
@@ -90,15 +92,15 @@ services:
   redis-1:
     <<: *server
     # Bound to loopback: there is no password here, so nobody else on the network may reach it.
-    ports: ["127.0.0.1:7001:6379"]
+    ports: ["127.0.0.1:${LEASEHOLD_PORT_1:-7001}:6379"]
     volumes: ["redis-1:/data", "./deploy:/etc/leasehold:ro"]
   redis-2:
     <<: *server
-    ports: ["127.0.0.1:7002:6379"]
+    ports: ["127.0.0.1:${LEASEHOLD_PORT_2:-7002}:6379"]
     volumes: ["redis-2:/data", "./deploy:/etc/leasehold:ro"]
   redis-3:
     <<: *server
-    ports: ["127.0.0.1:7003:6379"]
+    ports: ["127.0.0.1:${LEASEHOLD_PORT_3:-7003}:6379"]
     volumes: ["redis-3:/data", "./deploy:/etc/leasehold:ro"]
 
   # It reaches the three servers without Docker's proxy, and runs as the owner of results/.
@@ -144,7 +146,8 @@ services:
       - ./deploy/grafana/provisioning:/etc/grafana/provisioning:ro
       - ./deploy/grafana/dashboards:/var/lib/grafana/dashboards:ro
 
-# Named, so that a recreated container finds its data again.
+# A recreated container finds its data again. Compose puts the project's name in front, by default that of this folder.
+# A fixed `name:` would let `down -v` in any other project delete this data.
 volumes:
   redis-1:
   redis-2:
