@@ -19,6 +19,8 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const STATUS_EVERY: Duration = Duration::from_millis(10);
 const REPLY_BYTES_MAX: u64 = 16 << 20;
+/// The variables by which `docker-compose.yml` chooses the ports of its servers.
+pub(super) const PORT_VARIABLES: [&str; 3] = ["LEASEHOLD_PORT_1", "LEASEHOLD_PORT_2", "LEASEHOLD_PORT_3"];
 
 #[derive(Debug)]
 pub(super) struct Docker {
@@ -59,8 +61,14 @@ impl Docker {
         )))
     }
 
-    /// Starts the services of a compose file as a new project.
-    pub(super) fn compose_up(&self, project: &str, file: &str, image: &str) -> io::Result<()> {
+    /// Starts the services of a compose file as a new project, with this image and these ports.
+    pub(super) fn compose_up(
+        &self,
+        project: &str,
+        file: &str,
+        image: &str,
+        ports: [u16; 3],
+    ) -> io::Result<()> {
         let mut up = self.compose();
         // Neither the user's `.env` nor their variables may turn on passwords or further services.
         let empty = tempfile::tempdir()?;
@@ -68,6 +76,9 @@ impl Docker {
             if ["COMPOSE_", "LEASEHOLD_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
                 up.env_remove(name);
             }
+        }
+        for (variable, port) in PORT_VARIABLES.into_iter().zip(ports) {
+            up.env(variable, port.to_string());
         }
         up.args(["-p", project, "-f", "-", "up", "-d"]).current_dir(&empty).env("LEASEHOLD_IMAGE", image);
         output(up, file).map(drop).map_err(|error| {

@@ -32,7 +32,7 @@ impl Project {
         let project = Self { docker, owner: format!("{}/{}/{name}", machine(), std::process::id()) };
         // Another run may be removing the same ones.
         project.remove(is_dead).unwrap_or_default();
-        project.docker.compose_up(&name, &file(ports, &project.owner), image)?;
+        project.docker.compose_up(&name, &file(&project.owner), image, ports)?;
         Ok(project)
     }
 
@@ -95,8 +95,8 @@ fn is_dead(owner: &str) -> bool {
     pid().is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
 }
 
-/// The three servers of `docker-compose.yml`, on other ports and with the label.
-fn file(ports: [u16; 3], owner: &str) -> String {
+/// The three servers of `docker-compose.yml`, with the label.
+fn file(owner: &str) -> String {
     let labels = format!("labels: {{ {LABEL}: \"{owner}\" }}");
     // Nobody reads the health checks, and they would disturb the run. Only a fault's end starts a server again, and a
     // reboot revives no leftovers.
@@ -109,8 +109,7 @@ fn file(ports: [u16; 3], owner: &str) -> String {
         .fold(String::new(), |file, line| file + line + "\n")
         .replace(", \"./deploy:/etc/leasehold:ro\"", "");
     file += &format!("networks:\n  default: {{ {labels} }}\nvolumes:\n");
-    for (number, port) in (1..).zip(ports) {
-        file = file.replace(&format!(":700{number}:"), &format!(":{port}:"));
+    for number in 1..=3 {
         file += &format!("  redis-{number}: {{ {labels} }}\n");
     }
     file
@@ -120,21 +119,28 @@ fn file(ports: [u16; 3], owner: &str) -> String {
 mod tests {
     use std::process::Command;
 
+    use super::super::docker::PORT_VARIABLES;
     use super::*;
 
     #[test]
     fn the_file_shares_nothing_with_a_users_own_trio() {
-        let file = file([40_001, 40_002, 40_003], "me");
+        let file = file("me");
         for shared in [":700", "name:", "./", "restart:", "profiles:"] {
             assert!(!file.contains(shared), "{shared} in {file}");
         }
-        assert_eq!(file.matches("127.0.0.1:4000").count(), 3);
+        for variable in PORT_VARIABLES {
+            assert_eq!(
+                file.matches(&format!("127.0.0.1:${{{variable}:-")).count(),
+                1,
+                "{variable} in {file}"
+            );
+        }
         assert_eq!(file.matches(LABEL).count(), 5, "servers, network and three volumes");
     }
 
     #[test]
     fn no_health_check_runs_during_a_run() {
-        let file = file([40_001, 40_002, 40_003], "me");
+        let file = file("me");
         assert!(
             file.contains("\n  healthcheck: { disable: true }\n") && !file.contains("lh_ready"),
             "{file}"
