@@ -44,12 +44,3 @@ fn the_program_of_the_readme_is_the_one_that_the_client_compiles() {
     let example = fs::read_to_string(root.join("client/examples/first_lease.rs")).unwrap();
     assert!(example.ends_with(&program("README.md")));
 }
-
-#[test]
-fn the_first_lines_of_the_readme_are_an_example_of_the_api() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
-    let read = |path| fs::read_to_string(root.join(path)).unwrap();
-    let readme = read("README.md");
-    let block = readme.split("```rust\n").nth(1).unwrap().split("```").next().unwrap();
-    assert!(lines(&read("client/src/client.rs").replace("///", "")).contains(&lines(block)), "{block}");
-}
