@@ -78,6 +78,7 @@ fn copies_at_new_addresses_do_not_vote_and_every_command_says_why() {
         let shell = direct(&copies);
         shell.fails("doctor").has(COPIES).has("members move").has(&format!("127.0.0.1:{}", old[0].port()));
         shell.fails("members show").has(COPIES);
+        shell.fails(&format!("members create {made}")).has(COPIES);
         shell.exits(125, TRY).has(COPIES);
         direct(&old).ok(TRY);
     }

@@ -400,7 +400,7 @@ fn find_standby(checkup: &Checkup, url: String) -> Option<Finding> {
         Finding::advice(
             checkup,
             format!("its set knows it as {address}, so this is another name of that server, or a copy, such as a standby from a backup"),
-            remedy!["another name needs nothing. Before a copy takes over, ", Action::SwitchToCopy],
+            remedy!["before a copy takes over that address, ", Action::SwitchToCopy],
         )
     })
 }

@@ -329,6 +329,9 @@ impl FirstSet {
             {
                 return Err(Cause::OtherOptions(record.clone()));
             }
+            if let Some(error @ MembershipError::MayBeCopies { .. }) = membership.roster_error(endpoint) {
+                return Err(Cause::Endpoint(endpoint, error.trouble()));
+            }
         }
         Ok(())
     }
