@@ -1,4 +1,4 @@
-//! Finds undelivered events, and revives or discards dead letters.
+//! Finds undelivered events, discards them, and revives dead letters.
 
 use std::time::Duration;
 
@@ -19,9 +19,8 @@ macro_rules! events {
 const WAITING: Statement = events!(unsent);
 const DEAD: Statement = events!("dead_at_ms IS NOT NULL AND sent_at_ms IS NULL");
 
-const DISCARD: Statement = sql!(
-    "DELETE FROM leasehold_outbox WHERE id = $1 AND dead_at_ms IS NOT NULL AND sent_at_ms IS NULL RETURNING id"
-);
+const DISCARD: Statement =
+    sql!("DELETE FROM leasehold_outbox WHERE id = $1 AND sent_at_ms IS NULL RETURNING id");
 
 /// Which events to find. The default is the first 100 dead letters.
 #[derive(Clone, Debug)]
@@ -83,8 +82,10 @@ impl<D: OnceDb> Admin<D> {
         Ok(revive(&self.store, event..=event).await? > 0)
     }
 
-    /// Removes a dead letter that is never to be delivered. Returns `false` if the event is not a dead
-    /// letter.
+    /// Removes a dead letter or a waiting event. The later events of its key then follow. Returns `false` if there is no
+    /// such event, or if it was delivered.
+    ///
+    /// A waiting event may still arrive once, if the outbox has already read it for a delivery.
     ///
     /// # Errors
     /// Database errors.

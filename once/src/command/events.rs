@@ -104,7 +104,8 @@ pub(crate) struct Revive {
 impl Subcommand for Revive {
     async fn run<D: OnceDb>(self, pool: Pool<D>) -> Outcome {
         if !Admin::new(pool).revive(self.event).await? {
-            return Ok(no_dead_letter(self.event));
+            log!("event {} is not a dead letter; `leasehold-once events` lists them", self.event);
+            return Ok(ExitCode::FAILURE);
         }
         say!("event {} is delivered again as soon as an outbox runs", self.event);
         Ok(ExitCode::SUCCESS)
@@ -121,14 +122,13 @@ pub(crate) struct Discard {
 impl Subcommand for Discard {
     async fn run<D: OnceDb>(self, pool: Pool<D>) -> Outcome {
         if !Admin::new(pool).discard(self.event).await? {
-            return Ok(no_dead_letter(self.event));
+            log!(
+                "event {} was delivered, or does not exist; `leasehold-once events` lists dead letters, and with --waiting the other events",
+                self.event
+            );
+            return Ok(ExitCode::FAILURE);
         }
-        say!("event {} is removed, and is never delivered", self.event);
+        say!("event {} is removed; only a delivery that is under way may still arrive", self.event);
         Ok(ExitCode::SUCCESS)
     }
-}
-
-fn no_dead_letter(event: i64) -> ExitCode {
-    log!("event {event} is not a dead letter; `leasehold-once events` lists them");
-    ExitCode::FAILURE
 }

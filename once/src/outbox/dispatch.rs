@@ -259,7 +259,8 @@ impl<'a, D: OnceDb, R: Relay> Dispatcher<'a, D, R> {
             name: Arc::clone(&run.name),
             problem,
             retry_after: pause.unwrap_or_else(|| self.outbox.settings.back_off(event.failures)),
-            is_strike: is_strike && pause.is_none(),
+            // A receiver that asks for time has not rejected the event.
+            is_strike: is_strike && pause.is_none() && scope == Scope::Topic,
             is_final,
         });
         self.free(&run.name);

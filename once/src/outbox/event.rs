@@ -98,7 +98,7 @@ impl RetryAfter {
         Self { scope: Scope::Key, ..Self::new(after, reason) }
     }
 
-    /// A failure of this event alone, for which the receiver names no pause.
+    /// Like [`for_key`](Self::for_key), if the receiver names no pause.
     #[cfg(feature = "relay-http")]
     pub(super) const fn back_off_key(reason: String) -> Self {
         Self { after: None, scope: Scope::Key, reason }

@@ -21,7 +21,8 @@ use crate::outcome::{Failure, Outcome};
 /// key, and `time` is when the event was written.
 ///
 /// Any 2xx status confirms the event. After any other response, the event is sent again. A `Retry-After` header
-/// pauses all topics, except with the status 409, which delays only the event's key.
+/// pauses all topics. The status 409, with or without that header, delays only the event's key, and never makes the event
+/// a dead letter.
 ///
 /// The event's [`idempotency_key`](Event::idempotency_key) is sent as its `id`, and in the header `Idempotency-Key`.
 #[derive(Clone)]

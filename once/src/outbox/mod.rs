@@ -85,7 +85,8 @@ const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 /// relay can return `RetryAfter`.
 ///
 /// **The receiver is not done with one event,** and answers HTTP 409. Only that event and the later ones of its key
-/// wait. Your own relay can return `RetryAfter::for_key`.
+/// wait, until the receiver confirms it or `leasehold-once discard` removes it. Your own relay can return
+/// `RetryAfter::for_key`.
 ///
 /// **One event fails.** A failure counts against the event only if the receiver has confirmed another event of that
 /// topic since the previous attempt. After `failures_max` (20) such failures, or one `Failure::refused`, the outbox

@@ -10,6 +10,7 @@ use axum::extract::{ConnectInfo, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
+use leasehold_once::admin::Admin;
 use leasehold_once::{HttpRelay, Leases, Outbox, RedisStreamRelay, Relay, Tx};
 use leasehold_test_servers::{Proxy, Reply, Server, ServerOptions};
 use serde_json::Value;
@@ -175,7 +176,7 @@ async fn a_conflict_delays_only_its_key() {
 }
 
 #[tokio::test]
-async fn a_redirect_or_a_conflict_without_a_pause_is_an_ordinary_failure() {
+async fn after_a_redirect_or_a_conflict_without_a_pause_the_event_is_sent_again() {
     let moved = (StatusCode::FOUND, [(header::LOCATION, "/events")]).into_response();
     let receiver = Receiver::start([moved, StatusCode::CONFLICT.into_response()]).await;
     let (_kept, pool) = sqlite().await;
@@ -184,6 +185,48 @@ async fn a_redirect_or_a_conflict_without_a_pause_is_an_ordinary_failure() {
     let failed = "SELECT failures, problem FROM leasehold_outbox";
     let failed: (i64, String) = sqlx::query_as(failed).fetch_one(&pool).await.unwrap();
     assert_eq!(failed, (2, format!("127.0.0.1:{} answered 409 Conflict", receiver.port)));
+}
+
+/// The receiver confirms an event of another key between any two attempts, so a failure would count against the event.
+#[tokio::test]
+async fn an_event_that_gets_conflicts_is_never_overtaken_until_it_is_discarded() {
+    let (_kept, pool) = sqlite().await;
+    let (sender, mut arrived) = tokio::sync::mpsc::unbounded_channel();
+    let receive = move |body: String| async move {
+        let payload = serde_json::from_str::<Value>(&body).unwrap()["data"].as_str().unwrap().to_owned();
+        let status = if payload == "paid" { StatusCode::CONFLICT } else { StatusCode::OK };
+        drop(sender.send(payload));
+        status
+    };
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let relay =
+        HttpRelay::new(format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap(), "shop");
+    tokio::spawn(axum::serve(listener, Router::new().fallback(receive)).into_future());
+    let paid = write(&pool, "orders", "7", "paid").await;
+    let refunded = write(&pool, "orders", "7", "refunded").await;
+    let mut impatient = settings();
+    impatient.failures_max = 1;
+    let relay =
+        tokio::spawn(Outbox::new("test", pool.clone(), Leases::database(), relay).settings(impatient).run());
+    let mut wait_for = async |expected: &str| loop {
+        let payload = tokio::time::timeout(Duration::from_secs(60), arrived.recv()).await.unwrap().unwrap();
+        if payload == expected {
+            break;
+        }
+        assert_ne!(payload, "refunded", "it has overtaken the first event");
+    };
+    for number in 0..5 {
+        wait_for("paid").await;
+        write(&pool, "orders", &format!("key {number}"), "other").await;
+        wait_for("other").await;
+    }
+    wait_for("paid").await;
+    let admin = Admin::new(pool.clone());
+    assert!(admin.discard(paid).await.unwrap());
+    wait_for("refunded").await;
+    crate::outbox::until_recorded::<Sqlite>(&pool, 0).await;
+    assert!(!admin.discard(refunded).await.unwrap(), "it was delivered");
+    relay.abort();
 }
 
 /// A server whose stream `orders` has this many events that nobody has read.

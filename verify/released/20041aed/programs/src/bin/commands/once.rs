@@ -27,5 +27,7 @@ pub(crate) fn check(scene: &Scene) {
     let events = [scene.json("leasehold-once events --json")];
     assert_fields(&events, "once-events.json");
     let dead = &events[0]["events"][0]["id"];
-    scene.run(&format!("leasehold-once revive {dead} && ! leasehold-once discard {dead}"), 0);
+    let is_dead = format!("leasehold-once events --json | grep -q '\"id\": *{dead},'");
+    scene.run(&format!("{is_dead} && leasehold-once revive {dead} && ! {is_dead}"), 0);
+    scene.run(&format!("leasehold-once discard {dead} && ! leasehold-once discard {dead}"), 0);
 }
