@@ -5,6 +5,8 @@
 //! `leasehold-once list` shows the request, and once/docs/runbooks.md says what to do. Run the example again to
 //! complete the request.
 
+use std::time::Duration;
+
 use leasehold_once::{CallError, InSteps, Key, Leases, Once, Outcome, StepId, Steps, Tx};
 use sqlx::Sqlite;
 use sqlx::sqlite::{SqliteConnectOptions, SqlitePoolOptions};
@@ -14,6 +16,8 @@ struct Transfers;
 impl Steps<Sqlite> for Transfers {
     /// Unique for the account at the bank, and never changed.
     const NAME: &'static str = "transfers";
+    /// How long the bank remembers an id, from its documentation.
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = i64;
     type Effect = String;
     type Answer = String;

@@ -20,6 +20,8 @@ struct Payments {
 impl Steps<Sqlite> for Payments {
     /// Unique for the bank account, and never changed: the bank's ids are made from it and the key.
     const NAME: &'static str = "tea-shop-payments";
+    /// How long the bank remembers an id, from its documentation.
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = Order;
     type Effect = Charge;
     type Answer = Charge;

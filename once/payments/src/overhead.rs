@@ -54,6 +54,7 @@ impl<D: Ledger> DatabaseWork<D> for InDatabase {
 
 impl<D: Ledger> Steps<D> for WithReservation {
     const NAME: &'static str = "with-reservation";
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = Order;
     type Effect = String;
     type Answer = ();
@@ -75,6 +76,7 @@ macro_rules! work {
     ($database:ty) => {
         impl Work<$database> for WithBank {
             const NAME: &'static str = "with-bank";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = Order;
             type Effect = String;
             type Answer = ();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use leasehold_once::{
     CallError, DatabaseWork, Failure, InSteps, Key, Leases, Once, Outcome, StepId, Steps, Tx, Work,
@@ -24,6 +25,7 @@ struct Refunds {
 
 impl Steps<Postgres> for Refunds {
     const NAME: &'static str = "refunds";
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = i64;
     type Effect = String;
     type Answer = String;
@@ -72,7 +74,7 @@ async fn lose_commit<W: Work<Postgres, Request = i64>>(
     let end = "SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND datname = current_database()";
     while sqlx::query_scalar::<_, i64>(end).fetch_one(direct).await.unwrap() == 0 {
         assert!(!running.is_finished(), "no commit waits: {:?}", running.await.unwrap().map(drop));
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
     running.await.unwrap().unwrap()
 }

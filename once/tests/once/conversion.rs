@@ -20,6 +20,7 @@ macro_rules! sales {
     ($database:ty) => {
         impl Steps<$database> for Sales {
             const NAME: &'static str = "payments";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = Order;
             type Effect = String;
             type Answer = String;

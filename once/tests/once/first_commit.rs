@@ -77,6 +77,7 @@ macro_rules! sales {
     ($($database:ty),+) => {$(
         impl Steps<$database> for Sales {
             const NAME: &'static str = "sales";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = ();
             type Effect = ();
             type Answer = ();

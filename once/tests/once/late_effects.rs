@@ -1,5 +1,7 @@
 //! Effects that are reported for requests that already had one. Only a second one concerns people.
 
+use std::time::Duration;
+
 use leasehold_once::admin::Admin;
 use leasehold_once::{Key, Leases, Once, Outcome, Resolved, StepId, Tx, Work};
 use serde::{Deserialize, Serialize};
@@ -30,6 +32,7 @@ macro_rules! payments {
     ($database:ty, $by_id:literal $(, $is_same_effect:item)?) => {
         impl Work<$database> for Payments<$by_id> {
             const NAME: &'static str = if $by_id { "by-id" } else { "by-fields" };
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = String;
             type Effect = Charge;
             type Answer = String;

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use leasehold_once::{Failure, OnceDb, Outcome, Resolved, StepId, Tx, Work};
 use serde::{Deserialize, Serialize};
@@ -126,6 +127,7 @@ macro_rules! payments {
     ($database:ty) => {
         impl Work<$database> for Payments {
             const NAME: &'static str = "payments";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = Order;
             type Effect = String;
             type Answer = String;

@@ -36,6 +36,7 @@ macro_rules! new_payments {
     ($database:ty) => {
         impl<R: Stored> Work<$database> for NewPayments<R> {
             const NAME: &'static str = "payments";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = R;
             type Effect = String;
             type Answer = String;

@@ -21,6 +21,7 @@ macro_rules! chain {
     ($database:ty) => {
         impl Steps<$database> for Sales {
             const NAME: &'static str = "sales";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = String;
             type Effect = ();
             type Answer = ();
@@ -49,6 +50,7 @@ macro_rules! chain {
 
         impl Steps<$database> for Mails {
             const NAME: &'static str = "mails";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = String;
             type Effect = u32;
             type Answer = ();

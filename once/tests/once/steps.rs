@@ -90,6 +90,7 @@ macro_rules! steps {
     ($database:ty) => {
         impl Steps<$database> for Refunds {
             const NAME: &'static str = "refunds";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = i64;
             type Effect = String;
             type Answer = String;
@@ -143,6 +144,7 @@ macro_rules! steps {
 
         impl Steps<$database> for Mails {
             const NAME: &'static str = "mails";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = String;
             type Effect = String;
             type Answer = String;

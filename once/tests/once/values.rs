@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
@@ -28,6 +29,7 @@ macro_rules! exchange {
     ($database:ty) => {
         impl<E: Stored, A: Stored> Work<$database> for Exchange<E, A> {
             const NAME: &'static str = "exchange";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = f64;
             type Effect = E;
             type Answer = A;

@@ -1,6 +1,8 @@
 //! A payment: reserve the item, charge the customer, and record the order. If the payment fails for good, the
 //! reservation is undone.
 
+use std::time::Duration;
+
 use leasehold_once::{CallError, Failure, InSteps, Key, Outcome, StepId, Steps, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::Postgres;
@@ -33,6 +35,8 @@ pub(crate) fn key(order: &str, retry: i32) -> Key {
 impl Steps<Postgres> for Payments {
     /// Unique for the bank account, and never changed: the bank's ids are made from it and the key.
     const NAME: &'static str = "tea-shop-payments";
+    /// How long the bank remembers an id, from its documentation.
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = Order;
     /// The bank's number of the charge or transfer. `None` if nobody noted it.
     type Effect = Option<String>;

@@ -1,5 +1,7 @@
 //! A refund: reserve the amount, so that refunds never exceed the price, and return the money.
 
+use std::time::Duration;
+
 use leasehold_once::{CallError, Failure, InSteps, Key, Outcome, StepId, Steps, Tx};
 use serde::{Deserialize, Serialize};
 use sqlx::Postgres;
@@ -21,6 +23,7 @@ pub(crate) struct Refund {
 
 impl Steps<Postgres> for Refunds {
     const NAME: &'static str = "tea-shop-refunds";
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = Refund;
     type Effect = Option<String>;
     type Answer = String;

@@ -36,6 +36,7 @@ macro_rules! payments {
     ($database:ty) => {
         impl<O: Purchase> Work<$database> for Payments<O> {
             const NAME: &'static str = "payments";
+            const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
             type Request = O;
             type Effect = String;
             type Answer = String;

@@ -34,6 +34,7 @@ impl Sales {
 
 impl<D: Ledger> Steps<D> for Sales {
     const NAME: &'static str = "sales";
+    const ID_MEMORY: Duration = Duration::from_secs(24 * 3_600);
     type Request = Order;
     type Effect = String;
     type Answer = String;

@@ -74,6 +74,7 @@ struct Payments {
 
 impl Work<Postgres> for Payments {
     const NAME: &'static str = "payments";
+    const ID_MEMORY: Duration = Duration::MAX;
     type Request = i32;
     type Effect = String;
     type Answer = String;

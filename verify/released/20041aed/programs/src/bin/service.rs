@@ -18,6 +18,7 @@ struct Charges;
 
 impl Steps<Sqlite> for Charges {
     const NAME: &'static str = "charges";
+    const ID_MEMORY: Duration = Duration::from_secs(54 * 60);
     type Request = u64;
     type Effect = String;
     type Answer = String;

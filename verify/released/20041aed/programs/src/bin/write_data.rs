@@ -84,6 +84,7 @@ macro_rules! payments {
     ($($database:ty),+) => {$(
         impl Work<$database> for Payments {
             const NAME: &'static str = "payments";
+            const ID_MEMORY: Duration = Duration::from_secs(23 * 3_600);
             type Request = String;
             type Effect = String;
             type Answer = String;

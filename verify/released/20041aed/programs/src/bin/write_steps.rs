@@ -29,6 +29,7 @@ macro_rules! parcels {
     ($($database:ty),+) => {$(
         impl Steps<$database> for Parcels {
             const NAME: &'static str = "parcels";
+            const ID_MEMORY: Duration = Duration::from_secs(23 * 3_600);
             type Request = String;
             type Effect = String;
             type Answer = String;
