@@ -58,6 +58,8 @@ counters! {
     reconciled: "reconciled",
     /// Took effect outside after they were refused, or a second time. A person must look at each.
     late_effects: "late_effect",
+    /// Had an effect reported when only their key was remembered. It may be their first effect again, or a second one.
+    unverified_effects: "unverified_effect",
 }
 
 impl Counters {
@@ -97,6 +99,9 @@ pub struct Status {
     pub unresolved: u64,
     /// The age of the oldest unresolved request.
     pub unresolved_age: Duration,
+    /// How many unfinished requests are [pending](crate::CallError::Pending), and too old to ask the outside party. Only a
+    /// webhook or a person can finish them. After three days, they also count as unresolved.
+    pub pending_too_old: u64,
     /// The number of undelivered events in the database.
     pub outbox_pending: u64,
     /// The age of the oldest undelivered event.
@@ -108,7 +113,8 @@ pub struct Status {
 const UNFINISHED: Statement = sql!(
     "SELECT COUNT(*),
             COUNT(CASE WHEN " unresolved " THEN 1 END),
-            " now " - MIN(CASE WHEN " unresolved " THEN created_at_ms END)
+            " now " - MIN(CASE WHEN " unresolved " THEN created_at_ms END),
+            COUNT(CASE WHEN " pending_too_old " THEN 1 END)
      FROM leasehold_once WHERE work = $1 AND expires_at_ms IS NULL"
 );
 
@@ -129,6 +135,7 @@ pub(crate) async fn status<D: OnceDb>(
         status.unfinished = row.count()?;
         status.unresolved = row.count()?;
         status.unresolved_age = row.duration()?;
+        status.pending_too_old = row.count()?;
     }
     if let Some(mut row) = store.fetch_first(&OUTBOX, Vec::new()).await? {
         status.outbox_pending = row.count()?;

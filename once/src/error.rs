@@ -8,6 +8,15 @@ use crate::key::Key;
 
 /// Why [`Once::run`](crate::Once::run) returned no answer. You can always safely repeat the request with the
 /// same key.
+///
+/// If requests come from a message queue:
+///
+/// | result | what to do with the message |
+/// |---|---|
+/// | `Ok`, `Refused`, `OldAnswer`, `AnswerExpired` | Acknowledge it, because the request is finished. |
+/// | `OtherRequest`, `TooLarge`, `EmptyKey` | Move it to the dead-letter queue, because every retry would fail. |
+/// | `Json` | Keep it in the dead-letter queue until you have updated the service. Then redeliver it with the same key. |
+/// | any other error | Redeliver it. |
 #[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
@@ -70,8 +79,9 @@ pub enum RunError {
     /// The request was refused, and the library does not run it any more. Every repetition gets this error, and so
     /// does another request with the same key. To try again, use another key.
     ///
-    /// After [`Settings::keep`](crate::Settings::keep), the key is forgotten unless an effect was reported for it. A
-    /// repetition then runs as a new request, and may take effect.
+    /// The refusal of a [`DatabaseWork`](crate::DatabaseWork) is forgotten after [`Settings::keep`](crate::Settings::keep).
+    /// A repetition then runs as a new request, and may take effect. Other refusals are
+    /// [remembered](crate::Settings::remember) without their reason.
     #[error("request {key} was refused: {reason}")]
     Refused {
         /// The key.
@@ -176,8 +186,8 @@ pub enum RunError {
         "the request has an empty key; take the id of the order or another one that no other request has"
     )]
     EmptyKey,
-    /// The request took effect earlier, and its answer was removed after [`Settings::keep`](crate::Settings::keep).
-    /// Nothing was run again. Every repetition gets this error, so acknowledge the message that brought the request.
+    /// The request took effect earlier, and its answer was removed after [`Settings::keep`](crate::Settings::keep),
+    /// or with its scope. Nothing was run again. Every repetition gets this error, so acknowledge the message that brought the request.
     #[error(
         "request {key} took effect earlier, and its answer has expired; nothing was run again, so treat it as done"
     )]

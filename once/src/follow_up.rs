@@ -65,7 +65,7 @@ impl<D: OnceDb> Tx<'_, D> {
         let found = recorded::<D>(Place::Within(self.connection), &new.id).await.map_err(database)?;
         match found {
             Some(found)
-                if found.signature != new.signature && !found.has_content(request).map_err(json)? =>
+                if !new.is_signed(&found.signature) && !found.has_content(request).map_err(json)? =>
             {
                 Err(RunError::OtherRequest { key: key.clone() })
             }

@@ -43,6 +43,7 @@ impl Key {
     /// stored as a hash.
     #[must_use]
     pub fn of_record(scope: String, id: String) -> Self {
+        let scope = if scope == ERASED { stored(&scope) } else { scope };
         Self { scope: scope.into(), id: id.into() }
     }
 
@@ -71,6 +72,20 @@ impl fmt::Display for Key {
 
 /// The start of a text that is stored as a hash.
 const HASHED: &str = "sha256:";
+
+/// The scope under which the hashes of erased keys are stored. No [`Key`] has it, because it would be stored as a hash.
+pub(crate) const ERASED: &str = "sha256:erased";
+
+/// The hash that stands for a key, also after its erasure. It differs from the [`StepId`], by which the outside party
+/// could name the customer. The index `leasehold_once_hash` covers values with this prefix.
+pub(crate) fn key_hash(work: &str, key: &Key) -> String {
+    format!("hash:{}", salted(work, key, ""))
+}
+
+/// A hash of content that outlives its request. Nobody can test a guess of the content without the key.
+pub(crate) fn salted(work: &str, key: &Key, content: &str) -> String {
+    Signature::of_bytes(lease_name(["salted", work, &key.scope, &key.id, content]).as_bytes()).to_string()
+}
 
 /// Replaces text that PostgreSQL cannot store or index by its hash.
 fn stored(text: &str) -> String {
@@ -111,16 +126,18 @@ impl StepId {
         &self.id
     }
 
-    /// The id, for a party that knows ids for `memory` after their first use.
+    /// The id, for a party that knows ids for `memory` after their first use. This subtracts the same margin as
+    /// [`Work::ID_MEMORY`](crate::Work::ID_MEMORY).
     ///
-    /// The library applies [`Work::ID_MEMORY`](crate::Work::ID_MEMORY) before it calls `act` or `resolve`, and this
-    /// method cannot extend that limit. Use it for a shorter limit that differs between requests or calls.
+    /// The library applies that constant before it calls `act` or `resolve`, and this method cannot extend its limit.
+    /// Use it for a shorter limit that differs between requests or calls.
     ///
     /// # Errors
     /// [`Forgotten`] if the request is older, or if its age is unknown. Return it from `act` and `resolve`: the request
-    /// stays unresolved until a person decides it.
+    /// then waits for a webhook or a person.
     pub fn within(&self, memory: Duration) -> Result<&str, Forgotten> {
-        if self.age() < memory { Ok(&self.id) } else { Err(Forgotten { memory }) }
+        let limit = age_limit(memory);
+        if self.age() < limit { Ok(&self.id) } else { Err(Forgotten { limit }) }
     }
 
     /// The time since the request arrived, by the database's clock. The longest possible time for an id from
@@ -150,15 +167,26 @@ impl Hash for StepId {
     }
 }
 
+/// The age from which an id is not sent to a party that remembers ids for `memory`. The margin is for a call that is
+/// slow to arrive.
+pub(crate) fn age_limit(memory: Duration) -> Duration {
+    const MARGIN_MAX: Duration = Duration::from_secs(3_600);
+    memory.saturating_sub((memory / 10).min(MARGIN_MAX))
+}
+
 /// The outside party may no longer know the id of a request, and take a repetition for a new request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the request is older than the {} for which the outside party knows ids; \
-     find out there what became of it, and settle or refuse it",
-    leasehold::internal::durations::exactly(*memory)
-)]
+#[error("{}", self.problem("its outcome is unknown: find it out from the outside party, and settle or refuse it"))]
 pub struct Forgotten {
-    memory: Duration,
+    limit: Duration,
+}
+
+impl Forgotten {
+    /// The problem that the record gets. Its first words are a stored format: see `too_old` in `db`.
+    pub(crate) fn problem(self, remedy: &str) -> String {
+        let limit = leasehold::internal::durations::exactly(self.limit);
+        format!("the request is older than the {limit} for which its id is safe; {remedy}")
+    }
 }
 
 impl fmt::Display for StepId {

@@ -57,7 +57,7 @@
 //! | you want to | use |
 //! |---|---|
 //! | refuse what is paid, reserve stock, and return it if the bank refuses | [`Steps::reserve`], [`Steps::undo`] |
-//! | call a party that remembers ids for more or less than a day | [`Steps::ID_MEMORY`] |
+//! | say how long the party remembers an id | [`Steps::ID_MEMORY`] |
 //! | retry when a server is busy or down, and certainly did nothing | [`CallError::NotDone`] |
 //! | get the outcome later, from a webhook | [`CallError::Pending`], [`Once::settle`], [`Once::refuse`] |
 //! | call a party that cannot be asked later | no [`Steps::resolve`]; a person decides after a crash |
@@ -71,9 +71,10 @@
 //! * The rows and events of a request are committed once, together with its answer.
 //! * Before the bank is called again, it is asked for the outcome of the first call. Every call carries the
 //!   same [`StepId`].
-//! * The bank gets no id that it may have forgotten. After 23 hours, a webhook or a person settles the request.
-//! * A key that took effect never runs again, even after its answer has expired, unless you limit
-//!   [`Settings::remember`].
+//! * The bank gets no id that it may have forgotten. Shortly before [`Steps::ID_MEMORY`] is over, a request is left to
+//!   a webhook or a person.
+//! * A key that took effect, or that a [`Work`] or [`Steps`] refused, never runs again. That holds after its answer has
+//!   expired and after its scope was erased, unless you limit [`Settings::remember`].
 //! * If an instance crashes after it has reserved something or called the bank, another instance completes the
 //!   request, even if the caller never returns.
 //!

@@ -46,12 +46,17 @@ impl fmt::Display for Status {
 /// The name, the description and the value.
 type Gauge = (&'static str, &'static str, fn(&Status) -> f64);
 
-const GAUGES: [Gauge; 6] = [
+const GAUGES: [Gauge; 7] = [
     ("leasehold_once_unfinished", "Requests that are not finished.", |status| status.unfinished as f64),
     ("leasehold_once_unresolved", "Requests whose outcome is unknown.", |status| status.unresolved as f64),
     ("leasehold_once_unresolved_age_seconds", "Age of the oldest unresolved request.", |status| {
         status.unresolved_age.as_secs_f64()
     }),
+    (
+        "leasehold_once_pending_too_old",
+        "Pending requests whose outside party is no longer asked.",
+        |status| status.pending_too_old as f64,
+    ),
     ("leasehold_outbox_pending", "Events that are not delivered yet.", |status| status.outbox_pending as f64),
     ("leasehold_outbox_lag_seconds", "Age of the oldest undelivered event.", |status| {
         status.outbox_lag.as_secs_f64()

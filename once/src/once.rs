@@ -145,8 +145,16 @@ impl<D: OnceDb, W: Work<D>> Once<D, W> {
     ///
     /// Give the key to the outside party, for example as metadata, so that its webhook can name it.
     ///
+    /// Webhooks that report a state, such as "pending" or "paid", can arrive in any order, and their timestamps do not
+    /// reveal the true one. If a payment never returns to an earlier state, let your own `UPDATE` match only the earlier
+    /// states. If states can recur, lock the payment's row, fetch its state from the provider, and store that.
+    ///
+    /// If the request took effect and only its key is [remembered](Settings::remember), nothing is left to compare the
+    /// effect with. The call succeeds, logs the effect, and counts it as
+    /// [`unverified_effects`](crate::Counts::unverified_effects).
+    ///
     /// # Errors
-    /// [`Refused`](RunError::Refused) if the request was refused before. The effect is then kept for people, and
+    /// [`Refused`](RunError::Refused) if the request was refused before. The effect is then logged, and
     /// counted as [`late_effects`](crate::Counts::late_effects): somebody must reverse it. Otherwise
     /// [`NotFound`](RunError::NotFound), or a database error.
     pub async fn settle(&self, key: &Key, effect: W::Effect) -> Result<(), RunError> {

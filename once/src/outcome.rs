@@ -92,13 +92,14 @@ pub enum CallError {
         retry_after: Option<Duration>,
     },
     /// The call did nothing and never will, as with a declined card. The request becomes FAILED, and every
-    /// repetition gets this text for as long as the request is [kept](crate::Settings::keep).
+    /// repetition is refused, with this text for as long as the request is [kept](crate::Settings::keep).
     Refused(String),
     /// The outside party has accepted the call and decides later. Report the decision with
     /// [`Once::settle`](crate::Once::settle) or [`Once::refuse`](crate::Once::refuse) in the handler of its
     /// webhook. [`Steps::resolve`](crate::Steps::resolve) is also called, less and less often, until the
-    /// request is older than [`Steps::ID_MEMORY`](crate::Steps::ID_MEMORY). After three days without a decision,
-    /// the request counts as unresolved.
+    /// request is too old for [`Steps::ID_MEMORY`](crate::Steps::ID_MEMORY). From then on, it counts as
+    /// [`pending_too_old`](crate::Status::pending_too_old). After three days without a decision, the request also counts
+    /// as unresolved.
     Pending,
     /// It is unknown whether the call took effect.
     Unknown(Box<dyn std::error::Error + Send + Sync>),

@@ -1,7 +1,7 @@
 //! Removes expired records, and forgets the keys that they leave.
 //!
-//! When an expired record with an effect is deleted, a trigger leaves its key in the table: see
-//! `db/schema/postgres-3.sql`.
+//! When an expired record is deleted, a trigger leaves its key in the table: see `db/schema/postgres-3.sql` and
+//! `postgres-4.sql`.
 
 use std::time::Duration;
 

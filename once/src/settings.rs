@@ -11,12 +11,13 @@ pub(crate) const REQUEST_LEN_MAX: usize = 16 << 20;
 pub struct Settings {
     /// How long a finished request is kept with its content, effect and answer. Default: 7 days.
     ///
-    /// After that, only the key of a request that took effect is [remembered](Self::remember), and a repetition gets
-    /// [`RunError::AnswerExpired`](crate::RunError::AnswerExpired). A request that had no effect is forgotten.
+    /// After that, only its key is [remembered](Self::remember), and a repetition gets
+    /// [`RunError::AnswerExpired`](crate::RunError::AnswerExpired) or [`Refused`](crate::RunError::Refused). A request that a
+    /// [`DatabaseWork`](crate::DatabaseWork) refused is forgotten.
     pub keep: Duration,
-    /// How long the key of a request that took effect is remembered after the request finished. It is never forgotten
-    /// before [`keep`](Self::keep) is over. Default: `None`, which means forever. Each key takes about 400 bytes
-    /// on PostgreSQL.
+    /// How long a key, or the hash of an [erased](crate::admin::Admin::remove_scope) one, is remembered after its request
+    /// finished. This removes no request that is still [kept](Self::keep). Default: `None`, which means forever. Each key
+    /// takes about 400 bytes on PostgreSQL.
     ///
     /// A limit also applies to the keys that are remembered already. **A key that returns after the limit runs again,**
     /// so choose more than the longest time after which a caller or a queue may repeat a request.
@@ -32,6 +33,10 @@ pub struct Settings {
     /// The longest pause between two checks of a request with an unknown outcome. Default: 30 s.
     pub look_every_max: Duration,
     /// How often the reconciler searches for requests. Default: 1 s.
+    ///
+    /// To let a serverless database sleep, set this to an hour, and run the [`Outbox`](crate::Outbox) only while your service
+    /// has traffic. Follow-up requests and a crashed instance's requests then wait for up to an hour. So keep this well below
+    /// [`Work::ID_MEMORY`](crate::Work::ID_MEMORY), or they are too old by then.
     pub reconcile_every: Duration,
     /// The longest request, as JSON, in bytes. Default: 16 MiB. Store large data elsewhere, and refer to it
     /// in the request.

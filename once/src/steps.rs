@@ -10,7 +10,7 @@ use crate::json::{Stored, agree};
 use crate::key::StepId;
 use crate::outcome::{CallError, Outcome, Resolved};
 use crate::tx::Tx;
-use crate::work::{Call, DynSteps, ID_MEMORY, Work};
+use crate::work::{Call, DynSteps, Work};
 
 /// Work that needs more than [`Work`] offers. Examples are a reservation before the call, and an outside
 /// party that asks for a retry, decides later, or cannot tell you the outcome.
@@ -23,7 +23,15 @@ use crate::work::{Call, DynSteps, ID_MEMORY, Work};
 /// | [`settle`](Self::settle) | once, after the call took effect | yes, with the answer |
 /// | [`undo`](Self::undo) | once, if the request is refused after a reservation | yes, with the refusal |
 ///
-/// Pass it to [`Once::new`](crate::Once::new) as [`InSteps`]:
+/// `Steps<Sqlite>` and `Steps<Postgres>` need separate implementations. If you test on SQLite and deploy on PostgreSQL,
+/// generate both with a macro.
+///
+/// If your data is in MySQL, the crate still needs PostgreSQL or SQLite for its own tables. Treat MySQL as an outside
+/// party: let `act` write your rows in one transaction, and with them the [`StepId`] to a `UNIQUE` column. If a row with
+/// that id exists, an earlier attempt has committed, so return success. That column never forgets an id, so set
+/// [`ID_MEMORY`](Self::ID_MEMORY) to `Duration::MAX`.
+///
+/// Pass your steps to [`Once::new`](crate::Once::new) as [`InSteps`]:
 ///
 /// ```
 #[doc = include_str!("../examples/payments.rs")]
@@ -36,11 +44,26 @@ pub trait Steps<D: OnceDb>: Send + Sync + 'static {
     /// that the earlier release has started, and instances of that release leave requests in steps to the new
     /// one. If your tables have version 1, update this library one release before you convert.
     const NAME: &'static str;
-    /// How long the outside party remembers a [`StepId`], as in [`Work::ID_MEMORY`]. Default: 23 hours.
+    /// How long the outside party remembers a [`StepId`], as its own documentation says. [`Work::ID_MEMORY`] has the
+    /// rules. Shortly before a request has this age, the library stops calling [`act`](Self::act) and
+    /// [`resolve`](Self::resolve).
     ///
-    /// For an older request, neither [`act`](Self::act) nor [`resolve`](Self::resolve) is called. A webhook or a person
-    /// settles it.
-    const ID_MEMORY: Duration = ID_MEMORY;
+    /// There is no default, so this does not compile:
+    ///
+    /// ```compile_fail,E0046
+    /// # use leasehold_once::{CallError, OnceDb, Outcome, StepId, Steps, Tx};
+    /// # struct Mails;
+    /// impl<D: OnceDb> Steps<D> for Mails {
+    ///     const NAME: &'static str = "mails";
+    ///     // Missing: const ID_MEMORY: std::time::Duration = ...;
+    /// #   type Request = ();
+    /// #   type Effect = ();
+    /// #   type Answer = ();
+    /// #   async fn act(&self, _: &StepId, _: &()) -> Result<(), CallError> { Ok(()) }
+    /// #   async fn settle(&self, _: &mut Tx<'_, D>, _: &(), _: &()) -> Outcome<()> { Ok(()) }
+    /// }
+    /// ```
+    const ID_MEMORY: Duration;
     /// The request. See [`Work::Request`] for its requirements.
     type Request: Stored;
     /// The outcome of the outside call. It is saved before [`settle`](Self::settle).

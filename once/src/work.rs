@@ -10,9 +10,6 @@ use crate::key::StepId;
 use crate::outcome::{CallError, Outcome, Resolved};
 use crate::tx::Tx;
 
-/// Most parties remember an id for a day. An hour is kept in reserve, for a call that is slow to arrive.
-pub(crate) const ID_MEMORY: Duration = Duration::from_secs(23 * 3_600);
-
 /// Work with an effect outside the database, such as an invoice that another company issues.
 ///
 /// After a crash, each step may run again in another process. Use [`DatabaseWork`] for work without such an
@@ -28,18 +25,22 @@ pub trait Work<D: OnceDb>: Send + Sync + 'static {
     /// the new name, and the outside party would not recognize its id: the customer pays twice. Services that already
     /// share a name keep it, and give new orders other keys.
     const NAME: &'static str;
-    /// How long the outside party remembers a [`StepId`], less a margin of an hour. Default: 23 hours.
+    /// How long the outside party remembers a [`StepId`], as its own documentation says. There is no default, because
+    /// parties keep an id for anything from half an hour to weeks.
     ///
-    /// Once a request has this [age](StepId::age), neither [`act`](Self::act) nor [`resolve`](Self::resolve) is called,
-    /// because the party could take the id for a new one and act again. The request stays unresolved until a webhook or
-    /// a person calls [`Once::settle`](crate::Once::settle) or [`Once::refuse`](crate::Once::refuse).
+    /// The library subtracts a margin for a call that is slow to arrive: a tenth, and at most an hour. Once a request has
+    /// that [age](StepId::age), neither [`act`](Self::act) nor [`resolve`](Self::resolve) is called, because the party could
+    /// take the id for a new one and act again. A webhook or a person then calls [`Once::settle`](crate::Once::settle) or
+    /// [`Once::refuse`](crate::Once::refuse). If no call has acted, [`Admin::send_now`](crate::admin::Admin::send_now)
+    /// sends the request.
     ///
-    /// Use `Duration::MAX` if the party never forgets an id, or if it may act twice.
-    const ID_MEMORY: Duration = ID_MEMORY;
+    /// Use `Duration::MAX` if the party never forgets an id, or if it takes none. With zero, no call is ever made.
+    const ID_MEMORY: Duration;
     /// The request. It is saved before [`act`](Self::act) is called.
     ///
-    /// Records outlive a release, so give new fields `#[serde(default)]`. Instances that do not know a field
-    /// leave the request to those that do. Before you remove a field, keep it for a release with
+    /// Requests, effects and answers outlive a release, so give new fields `#[serde(default)]`. Let callers send a new
+    /// field only when no old instance is left, which would silently ignore its value, such as a coupon. An instance that
+    /// cannot read a stored request leaves it to those that can. Before you remove a field, keep it for a release with
     /// `#[serde(default, skip_serializing)]`. Delete it when no unfinished request has it.
     ///
     /// A repeated request must be equal, so it must not contain the time or random values. The order may
@@ -68,7 +69,8 @@ pub trait Work<D: OnceDb>: Send + Sync + 'static {
 
     /// Writes business rows and events. They are committed together with the answer, or not at all.
     ///
-    /// Only use `tx` here, because the transaction may run again if the commit fails.
+    /// Only use `tx` here, because the transaction may run again if the commit fails. Any isolation level works: after a
+    /// conflict with another transaction, the library retries up to 20 times.
     /// [`Failure::Refused`](crate::Failure::Refused) counts as unknown here: the outside effect has happened and
     /// still has to be recorded.
     fn commit(
@@ -127,6 +129,7 @@ pub trait DatabaseWork<D: OnceDb>: Send + Sync + 'static {
 
 impl<D: OnceDb, W: DatabaseWork<D>> Work<D> for W {
     const NAME: &'static str = W::NAME;
+    const ID_MEMORY: Duration = Duration::MAX;
     type Request = W::Request;
     type Effect = ();
     type Answer = W::Answer;

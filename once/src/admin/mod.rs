@@ -1,7 +1,8 @@
 //! Lets people inspect, decide and remove requests and events. This needs none of the work's code.
 //!
-//! `requests`: finds requests. `decisions`: decides the outcome of outside calls. `removal`: removes finished
-//! requests. `retention`: changes how long they are kept and remembered. `events`: undelivered events.
+//! `requests`: finds requests. `decisions`: decides the outcome of outside calls. `sending`: sends requests that are
+//! too old. `removal`: removes finished requests.
+//! `retention`: changes how long they are kept and remembered. `events`: undelivered events.
 //!
 //! # Columns
 //!
@@ -15,20 +16,24 @@
 //! | `signature` | SHA-256 of the request, to detect a reused key |
 //! | `state` | `PENDING`: nothing was sent. `PROCESSING`: a call may have been made. `COMPLETED`, `FAILED`: final |
 //! | `request`, `effect`, `answer` | JSON: the input, the outside call's result, and what every retry gets |
-//! | `lease`, `token`, `leased_until_ms` | the lease's name, its largest token, and its end if the row itself is the lease (`Leases::database`) |
-//! | `step` | `RESERVED`: `reserve` has run. `NOT_DONE`: the last call did nothing. `ACCEPTED`: the outside party decides later |
+//! | `lease` | `hash:` and a hash of the work, the scope and the key. Releases up to 0.2.0 write the lease's name |
+//! | `token`, `leased_until_ms` | the largest token of the request's lease, and the lease's end if the row itself is the lease (`Leases::database`) |
+//! | `step` | `RESERVED`: `reserve` has run. `NOT_DONE`: the last call did nothing. `ACCEPTED`: the outside party decides later. `DATABASE`: a `DatabaseWork` refused the request |
 //! | `refusal`, with an `effect` | a person has reversed the effect |
 //! | `problem`, when completed | a second effect that was reported later |
 //! | `request`, when empty | only the key is remembered. `due_at_ms` and `expires_at_ms` are 10<sup>14</sup> after the request finished |
+//! | `scope`, when `sha256:erased` | the key was erased. `key` and `signature` are hashes that need the original scope and key |
 //! | `leasehold_outbox.due_at_ms` | only earlier releases read it |
 //!
-//! The trigger `leasehold_once_remember` leaves the key when an expired request that took effect is deleted.
+//! The triggers `leasehold_once_remember` and `leasehold_once_remember_refusal` leave the key when an expired request is
+//! deleted. The unique index `leasehold_once_hash` refuses a request whose key was erased.
 
 mod decisions;
 mod events;
 mod removal;
 mod requests;
 mod retention;
+mod sending;
 
 use std::fmt;
 
@@ -39,6 +44,7 @@ pub use self::events::{EventReport, EventSearch};
 pub use self::removal::Removed;
 pub use self::requests::{RequestDetails, RequestReport, RequestSearch, RequestState};
 pub use self::retention::Kept;
+pub use self::sending::Sending;
 use crate::db::{OnceDb, Store};
 
 /// Inspects requests and events, and decides what no instance can decide. Use it for support pages and

@@ -11,7 +11,8 @@ use crate::key::{Key, StepId, named_scope};
 macro_rules! report {
     ($($rest:tt)+) => {
         sql!(
-            "SELECT work, scope, key, state, created_at_ms, " now " - created_at_ms, unknown_count, problem, due_at_ms - " now ", lease, step "
+            "SELECT work, scope, key, state, created_at_ms, " now " - created_at_ms, unknown_count, problem, due_at_ms - " now ", lease, step,
+                 CASE WHEN " too_old " THEN state END "
             $($rest)+
         )
     };
@@ -21,7 +22,7 @@ macro_rules! report {
 const SEARCH: Statement = report!(
     "FROM leasehold_once
      WHERE expires_at_ms IS NULL AND work = COALESCE($1, work) AND scope = COALESCE($2, scope)
-       AND ($3 = 1 OR " unresolved ") AND (created_at_ms, lease) > ($4, $5)
+       AND ($3 = 1 OR " unresolved " OR " pending_too_old ") AND (created_at_ms, lease) > ($4, $5)
      ORDER BY created_at_ms, lease LIMIT $6"
 );
 
@@ -30,7 +31,7 @@ const FIND: Statement = report!(
      FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
 );
 
-/// Which requests to find. The default is the first 100 unresolved ones.
+/// Which requests to find. The default is the first 100 that are unresolved or [too old](RequestReport::is_too_old).
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RequestSearch {
@@ -58,7 +59,7 @@ impl Default for RequestSearch {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestState {
-    /// The outside party has not been called yet.
+    /// The outside party has not been called yet, or each call certainly did nothing.
     Pending,
     /// The outside party may have been called.
     Processing,
@@ -112,7 +113,7 @@ pub struct RequestReport {
     /// The progress of its [`Steps`](crate::Steps), if it has any: `RESERVED`, `NOT_DONE` after a call that
     /// did nothing, or `ACCEPTED` while the outside party decides.
     pub step: Option<String>,
-    /// When the request arrived, in milliseconds since 1970.
+    /// When the request arrived, or when a person [had it sent](Admin::send_now), in milliseconds since 1970.
     pub created_at_ms: i64,
     /// The time since then.
     pub age: Duration,
@@ -123,6 +124,9 @@ pub struct RequestReport {
     pub problem: Option<String>,
     /// The time until an instance checks the request, if it is unfinished.
     pub due_in: Duration,
+    /// Whether an instance has stopped calling and asking the outside party, because that may have forgotten the
+    /// request's id: [`Work::ID_MEMORY`](crate::Work::ID_MEMORY).
+    pub is_too_old: bool,
     /// The position of the request in a search, for [`RequestSearch::after`].
     pub position: String,
 }
@@ -135,7 +139,7 @@ pub struct RequestDetails {
     pub report: RequestReport,
     /// The id that the outside party knows the request by.
     pub step_id: StepId,
-    /// Whether the request has expired, and only its key is [remembered](crate::Settings::remember). It took effect.
+    /// Whether the request has expired, and only its key is [remembered](crate::Settings::remember).
     pub is_remembered: bool,
     /// The request, as JSON. Empty if only its key is remembered.
     pub request: String,
@@ -175,7 +179,7 @@ impl<D: OnceDb> Admin<D> {
     }
 
     /// One request with all its stored data. Returns `None` if there is no such request, or if it was removed
-    /// with its key.
+    /// with its key or its scope.
     ///
     /// # Errors
     /// Database errors.
@@ -200,6 +204,12 @@ impl<D: OnceDb> Admin<D> {
 }
 
 impl RequestReport {
+    /// Whether the request is too old, and no call has acted. [`Admin::send_now`] takes only such requests.
+    #[must_use]
+    pub fn is_unsent(&self) -> bool {
+        self.is_too_old && self.state == RequestState::Pending
+    }
+
     fn read(row: &mut Row) -> Result<Self, sqlx::Error> {
         let (work, key) = (row.text()?, Key::of_record(row.text()?, row.text()?));
         let state = RequestState::read(&row.text()?)?;
@@ -215,11 +225,12 @@ impl RequestReport {
             due_in: row.duration()?,
             position: format!("{created_at_ms}/{}", row.text()?),
             step: row.text_or_null()?,
+            is_too_old: row.text_or_null()?.is_some(),
         })
     }
 }
 
-/// Parses a position: the time when the request arrived, and the name of its lease, which is unique.
+/// Parses a position: the time when the request arrived, and its column `lease`, which is unique.
 fn read_position(text: &str) -> Option<(i64, &str)> {
     let (created_at_ms, lease) = text.split_once('/')?;
     Some((created_at_ms.parse().ok()?, lease))

@@ -36,14 +36,14 @@ pub struct Kept {
     pub kept: u64,
     /// The number of older requests, which were removed.
     pub removed: u64,
-    /// How many of the removed requests took effect, so that their keys are remembered.
+    /// How many of the removed requests have their keys remembered.
     pub remembered: u64,
 }
 
 impl<D: OnceDb> Admin<D> {
     /// Keeps the finished requests of a work for this long after they finished, like
-    /// [`Settings::keep`](crate::Settings::keep), and removes older ones. The keys of those that took effect are
-    /// remembered.
+    /// [`Settings::keep`](crate::Settings::keep), and removes older ones. Their keys are remembered, as
+    /// that setting describes.
     ///
     /// That setting only applies to requests that finish later. Use this method for existing requests when you
     /// change it, and for work that no instance runs any more.

@@ -1,12 +1,13 @@
 //! The command `leasehold-once`, for people on call and for scripts.
 //!
-//! `database`: connects to the database. `requests`, `decide`, `events`: the subcommands.
+//! `database`: connects to the database. `requests`, `decide`, `send`, `events`: the subcommands.
 
 mod database;
 mod decide;
 mod events;
 mod json;
 mod requests;
+mod send;
 
 use std::error::Error;
 use std::process::ExitCode;
@@ -22,7 +23,7 @@ use self::database::Database;
 #[derive(Debug, Parser)]
 #[command(name = "leasehold-once", version, arg_required_else_help = true, after_help = HELP)]
 enum Command {
-    /// List requests whose outcome is unknown, the oldest first
+    /// List requests whose outcome is unknown, or that are too old for their outside party, the oldest first
     List(Task<requests::ListRequests>),
     /// Show one request, with all that is stored of it
     Show(Task<requests::Show>),
@@ -35,21 +36,28 @@ enum Command {
     ///
     /// Every repetition of the request gets the reason. Make sure that the outside party does not act on it later.
     Refuse(Task<decide::Refuse>),
-    /// Remove a finished request, or its remembered key
+    /// Send requests that became too old before any call had acted
+    ///
+    /// That happens if the service was off for long, or if the outside party was busy. Requests that are in doubt or pending are never sent.
+    /// After a restore, this sends again what was sent after the backup, so the command asks for confirmation.
+    SendNow(Task<send::SendNow>),
+    /// Remove a finished request, or its remembered or erased key
     ///
     /// If it is repeated with the same key, it runs again.
     Remove(Task<requests::Remove>),
-    /// Remove the finished requests and remembered keys of a scope, such as a customer's, of all kinds of work
+    /// Erase the finished requests and remembered keys of a scope, such as a customer's, of all kinds of work
+    ///
+    /// Each leaves a hash of its scope and key, so that it never runs again. A guessable key stays guessable, and instances of 0.2.0 do not see these hashes.
     RemoveScope(Task<requests::RemoveScope>),
     /// Change how long finished requests of a work are kept, and remove older ones
     ///
-    /// The keys of requests that took effect stay remembered, so that these never run again. The service's own setting only applies to requests that finish later.
+    /// Their keys stay remembered, so that they never run again, except for refusals of work inside the database. The service's own setting only applies to requests that finish later.
     Keep(Task<requests::Keep>),
     /// List dead letters, which are events that were given up, or events that wait for delivery
     Events(Task<events::ListEvents>),
     /// Deliver a dead letter again
     Revive(Task<events::Revive>),
-    /// Remove a dead letter without delivering it
+    /// Remove a dead letter or a waiting event without delivering it
     Discard(Task<events::Discard>),
     /// Create the tables, or migrate those of an earlier release
     CreateTables(Task<CreateTables>),
@@ -58,7 +66,7 @@ enum Command {
 const HELP: &str = "\
 Exit status:
   0  done
-  1  not done: there is no such request or event, its state does not allow it, or the database failed
+  1  not done: there is no such request or event, its state does not allow it, you did not confirm, or the database failed
   2  wrong arguments
 
 The database is read from DATABASE_URL, like sqlite:shop.db or postgres://user@host/shop.";
@@ -104,6 +112,7 @@ async fn main() -> ExitCode {
         Command::Show(task) => task.run().await,
         Command::Settle(task) => task.run().await,
         Command::Refuse(task) => task.run().await,
+        Command::SendNow(task) => task.run().await,
         Command::Remove(task) => task.run().await,
         Command::RemoveScope(task) => task.run().await,
         Command::Keep(task) => task.run().await,

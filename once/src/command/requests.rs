@@ -62,14 +62,17 @@ impl Subcommand for ListRequests {
             let what = if self.all { "unfinished" } else { "unresolved" };
             say!("no request is {what}");
         } else {
-            let head = ["WORK", "SCOPE", "KEY", "STATE", "AGE", "ATTEMPTS", "PROBLEM"];
-            print_table(head, requests.iter().map(row));
+            print_requests(&requests);
             if let Some(next) = next {
                 say!("there are more: --after {next}");
             }
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+pub(crate) fn print_requests(requests: &[RequestReport]) {
+    print_table(["WORK", "SCOPE", "KEY", "STATE", "AGE", "ATTEMPTS", "PROBLEM"], requests.iter().map(row));
 }
 
 fn row(request: &RequestReport) -> [String; 7] {
@@ -100,10 +103,10 @@ pub(crate) struct RequestName {
     /// The name of its work
     pub(crate) work: String,
     /// Its key
-    key: String,
+    pub(crate) key: String,
     /// The scope of the key, if it has one
     #[arg(long, default_value = "", hide_default_value = true)]
-    scope: String,
+    pub(crate) scope: String,
 }
 
 impl RequestName {
@@ -115,7 +118,7 @@ impl RequestName {
     pub(crate) fn missing(&self) -> ExitCode {
         let (work, key) = (&self.work, self.key());
         log!(
-            "{work} has no request {key}: it never arrived, was rolled back, was removed, or expired without an effect. Keys that callers choose also need --scope"
+            "{work} has no request {key}: it never arrived, was rolled back, was removed or erased, or is forgotten. Keys that callers choose also need --scope"
         );
         ExitCode::FAILURE
     }
@@ -158,9 +161,10 @@ fn print_details(request: &RequestDetails) {
     say!("{work} {key}: {state}{step}");
     say!("  arrived   {} ({} ago)", timestamp(request.report.created_at_ms), about(request.report.age));
     if request.is_remembered {
-        say!(
-            "  expired   it took effect, so its key is remembered; its content, effect and answer were removed"
-        );
+        say!("  expired   its key is remembered; its content, effect and answer were removed");
+        if let Some(problem) = problem {
+            say!("  problem   {problem}");
+        }
         say!("  step id   {}", request.step_id);
         return;
     }
@@ -188,6 +192,10 @@ fn next(request: &RequestDetails, due_in: &str) -> String {
         _ if request.refusal.is_some() => "an instance refuses it, as soon as one is running".to_owned(),
         _ if request.effect.is_some() => {
             "the effect is known; an instance writes the rows and the answer".to_owned()
+        }
+        _ if request.report.is_unsent() => "nothing, until you run `send-now` or `refuse`".to_owned(),
+        _ if request.report.is_too_old => {
+            "nothing, until a webhook reports the outcome, or you run `settle` or `refuse`".to_owned()
         }
         Some("ACCEPTED") => {
             "the outside party decides; its webhook reports the outcome, or you record it".to_owned()
@@ -233,7 +241,11 @@ pub(crate) struct RemoveScope {
 impl Subcommand for RemoveScope {
     async fn run<D: OnceDb>(self, pool: Pool<D>) -> Outcome {
         let removed = Admin::new(pool).remove_scope(&self.scope).await?;
-        say!("removed {} finished requests of {}", removed.removed, self.scope);
+        say!(
+            "removed {} finished requests of {}; hashes of their keys stay, so that they never run again",
+            removed.removed,
+            self.scope
+        );
         if removed.unfinished == 0 {
             return Ok(ExitCode::SUCCESS);
         }
@@ -265,7 +277,7 @@ impl Subcommand for Keep {
         let admin = Admin::new(pool);
         let kept = admin.keep(&self.work, DAY * self.days).await?;
         say!(
-            "{} finished requests of {} are kept for {} days; {} older ones were removed, of which {} took effect and keep their keys",
+            "{} finished requests of {} are kept for {} days; {} older ones were removed, of which {} keep their keys",
             kept.kept,
             self.work,
             self.days,
@@ -306,6 +318,7 @@ impl ReportJson<'_> {
         object.serialize_entry("age_ms", &millis(report.age))?;
         object.serialize_entry("unknown_count", &report.unknown_count)?;
         object.serialize_entry("problem", &report.problem)?;
+        object.serialize_entry("too_old", &report.is_too_old)?;
         object.serialize_entry("due_in_ms", &due_in_ms)
     }
 }

@@ -61,6 +61,13 @@ macro_rules! part {
     (sqlite ids) => {
         "(SELECT value FROM json_each($1))"
     };
+    // The elements of the JSON array `$1`, in the column `value`.
+    (postgres elements) => {
+        "json_array_elements(CAST($1 AS JSON))"
+    };
+    (sqlite elements) => {
+        "json_each($1)"
+    };
     // With an array, PostgreSQL looks up each element, even with a plan that it made while the table was
     // small.
     (postgres is_given) => {
@@ -123,7 +130,7 @@ macro_rules! part {
     ($database:ident unfinished) => {
         "state IN ('PENDING', 'PROCESSING')"
     };
-    // A time that no clock reaches. The trigger in `schema/` adds it to the times of a remembered key.
+    // A time that no clock reaches. The triggers in `schema/` add it to the times of a remembered key.
     ($database:ident never) => {
         "100000000000000"
     };
@@ -131,9 +138,33 @@ macro_rules! part {
     ($database:ident remembered) => {
         "request = ''"
     };
-    // A record whose key the trigger in `schema/` remembers if the record is deleted now.
+    // A record whose key a trigger in `schema/` remembers if the record is deleted now.
     ($database:ident leaves_key) => {
-        concat!("(expires_at_ms <= ", $crate::db::part!($database now), " AND (state = 'COMPLETED' OR effect IS NOT NULL))")
+        concat!(
+            "(expires_at_ms <= ",
+            $crate::db::part!($database now),
+            " AND (state = 'COMPLETED' OR effect IS NOT NULL OR COALESCE(step, '') <> 'DATABASE'))"
+        )
+    };
+    // The record of the work `$1` with the scope `$2` and the key `$3`. Without one, what its erasure has left under `$4`
+    // and `$5`. Both exist if an instance of 0.2.0 has run an erased key again.
+    ($database:ident own_or_erased) => {
+        "(SELECT *, 0 AS place FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3
+          UNION ALL SELECT *, 1 FROM leasehold_once WHERE work = $1 AND scope = $4 AND key = $5) AS r
+         ORDER BY place LIMIT 1"
+    };
+    // An undecided record whose holder found it too old for the outside party. Only a holder knows the limit, so it says
+    // so in the problem. 0.2.0 begins that with the same words.
+    ($database:ident too_old) => {
+        concat!(
+            "(problem LIKE 'the request is older than the %' AND effect IS NULL AND refusal IS NULL AND ",
+            $crate::db::part!($database unfinished),
+            ")"
+        )
+    };
+    // An accepted call whose outside party is no longer asked for its decision.
+    ($database:ident pending_too_old) => {
+        concat!("(step = 'ACCEPTED' AND ", $crate::db::part!($database too_old), ")")
     };
     // Why a request is to be refused although its effect is known: the effect was reversed.
     ($database:ident reversal) => {
@@ -166,7 +197,9 @@ macro_rules! part {
         concat!(
             "state, token, effect, unknown_count, refusal, step, ",
             $crate::db::part!($database now),
-            " - created_at_ms"
+            " - created_at_ms, CASE WHEN ",
+            $crate::db::part!($database too_old),
+            " THEN state END"
         )
     };
     ($database:ident $text:literal) => {
@@ -289,11 +322,11 @@ pub trait OnceDb: Database + sealed::Sealed {
     const CHECKED_COMMIT: Option<&'static str>;
 
     /// The SQL that creates the tables of the newest version. If tables exist, it migrates them on PostgreSQL.
-    /// On SQLite, it migrates only those of version 2.
+    /// On SQLite, it migrates only those of version 2 and later.
     const SCHEMA: &'static str;
 
     /// The scripts that migrate existing tables to the newest version. The first leads from version 1 to
-    /// version 2, the next to version 3.
+    /// version 2, and each further one to the next version.
     ///
     /// [`create_tables`] runs the missing ones. If you apply [`SCHEMA`](Self::SCHEMA) through your own
     /// migrations, run these there too.

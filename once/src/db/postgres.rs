@@ -23,10 +23,14 @@ impl OnceDb for Postgres {
     const SCHEMA: &'static str = concat!(
         include_str!("schema/postgres.sql"),
         include_str!("schema/postgres-2.sql"),
-        include_str!("schema/postgres-3.sql")
+        include_str!("schema/postgres-3.sql"),
+        include_str!("schema/postgres-4.sql")
     );
-    const MIGRATIONS: &'static [&'static str] =
-        &[include_str!("schema/postgres-2.sql"), include_str!("schema/postgres-3.sql")];
+    const MIGRATIONS: &'static [&'static str] = &[
+        include_str!("schema/postgres-2.sql"),
+        include_str!("schema/postgres-3.sql"),
+        include_str!("schema/postgres-4.sql"),
+    ];
 
     fn fetch<'c>(
         connection: &'c mut PgConnection,

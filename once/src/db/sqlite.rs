@@ -16,10 +16,16 @@ impl OnceDb for Sqlite {
     // failure halfway.
     const BEGIN: &'static str = "BEGIN IMMEDIATE";
     const CHECKED_COMMIT: Option<&'static str> = None;
-    const SCHEMA: &'static str =
-        concat!(include_str!("schema/sqlite.sql"), include_str!("schema/sqlite-3.sql"));
-    const MIGRATIONS: &'static [&'static str] =
-        &[include_str!("schema/sqlite-2.sql"), include_str!("schema/sqlite-3.sql")];
+    const SCHEMA: &'static str = concat!(
+        include_str!("schema/sqlite.sql"),
+        include_str!("schema/sqlite-3.sql"),
+        include_str!("schema/sqlite-4.sql")
+    );
+    const MIGRATIONS: &'static [&'static str] = &[
+        include_str!("schema/sqlite-2.sql"),
+        include_str!("schema/sqlite-3.sql"),
+        include_str!("schema/sqlite-4.sql"),
+    ];
 
     fn fetch<'c>(
         connection: &'c mut SqliteConnection,

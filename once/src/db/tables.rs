@@ -30,7 +30,7 @@ const PAYMENTS: Statement = Statement {
 const PAUSE_FIRST: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(256);
 
-/// The version of the tables, derived from their columns and triggers. 0 if a table is missing.
+/// The version of the tables, derived from their columns, triggers and indexes. 0 if a table is missing.
 const VERSION: Statement = Statement {
     postgres: "SELECT CAST(CASE
          WHEN to_regclass('leasehold_fence') IS NULL OR to_regclass('leasehold_once') IS NULL
@@ -40,13 +40,17 @@ const VERSION: Statement = Statement {
          WHEN NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('leasehold_once')
              AND tgname = 'leasehold_once_remember') OR EXISTS (SELECT FROM pg_attribute
              WHERE attrelid = to_regclass('leasehold_outbox') AND attname = 'xid' AND NOT attisdropped) THEN 2
-         ELSE 3 END AS BIGINT)",
+         WHEN NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = to_regclass('leasehold_once')
+             AND tgname = 'leasehold_once_remember_refusal') OR NOT EXISTS (SELECT FROM pg_index JOIN pg_class ON oid = indexrelid
+             WHERE indrelid = to_regclass('leasehold_once') AND relname = 'leasehold_once_hash' AND indisvalid) THEN 3
+         ELSE 4 END AS BIGINT)",
     sqlite: "SELECT CASE
          WHEN (SELECT COUNT(*) FROM sqlite_schema
              WHERE type = 'table' AND name IN ('leasehold_fence', 'leasehold_once', 'leasehold_outbox')) < 3 THEN 0
          WHEN NOT EXISTS (SELECT 1 FROM pragma_table_info('leasehold_fence') WHERE name = 'holder') THEN 1
          WHEN NOT EXISTS (SELECT 1 FROM sqlite_schema WHERE type = 'trigger' AND name = 'leasehold_once_remember') THEN 2
-         ELSE 3 END",
+         WHEN (SELECT COUNT(*) FROM sqlite_schema WHERE name IN ('leasehold_once_remember_refusal', 'leasehold_once_hash')) < 2 THEN 3
+         ELSE 4 END",
 };
 
 /// The version that this release requires. Later versions work too.
@@ -77,7 +81,7 @@ async fn version<D: OnceDb>(connection: &mut D::Connection) -> Result<usize, sql
 
 /// Creates the tables `leasehold_once`, `leasehold_fence` and `leasehold_outbox` if they are missing, and
 /// migrates those of an earlier release. Otherwise it only reads, so call it whenever an instance starts.
-/// Instances that were written for tables of version 2 continue to work.
+/// Instances that were written for tables of version 2 or 3 continue to work.
 ///
 /// While a long transaction uses a table, such as a backup, this retries for up to nine minutes for each table. Give
 /// the service's startup probe that much time, or migrate before the release.
@@ -88,23 +92,32 @@ async fn version<D: OnceDb>(connection: &mut D::Connection) -> Result<usize, sql
 /// The service needs `SELECT`, `INSERT`, `UPDATE` and `DELETE` on the three tables. A new instance refuses to work
 /// on old tables, so migrate first.
 ///
-/// Each attempt blocks payments for at most 2 s. `create_tables` migrates one table at a time, so it cannot
+/// Each attempt to lock a table blocks payments for at most 2 s. `create_tables` migrates one table at a time, so it cannot
 /// deadlock with payments. After an interruption, the next call continues.
 ///
 /// If you run the script yourself, `SET lock_timeout = '2s'` first, and repeat the script if it fails. If the
 /// script runs in a single transaction, it blocks all payments until it ends.
 ///
+/// # Tables of version 3
+///
+/// * With your own migration tool, run `OnceDb::MIGRATIONS[2]`. The script has a trigger, so the tool must not split it
+///   at semicolons.
+/// * The migration rewrites no row and changes no column. It reads `leasehold_once` once to build an index, which blocks
+///   payments for about a second per two million rows.
+/// * To avoid that pause on PostgreSQL, first run the script's last statement with `CREATE UNIQUE INDEX CONCURRENTLY`.
+///   If that fails, drop the index before you try again.
+///
 /// # Tables of version 2
 ///
-/// * With your own migration tool, run `OnceDb::MIGRATIONS[1]`. The script has a trigger, so the tool must not split it
-///   at semicolons.
-/// * The migration rewrites no row, so it is quick on tables of any size.
+/// * With your own migration tool, run `OnceDb::MIGRATIONS[1]` first, which has a trigger too.
+/// * On PostgreSQL, that script drops the column `leasehold_outbox.xid`. `once/docs/databases.md` has the steps for
+///   views and logical replicas.
 ///
 /// # Tables of version 1
 ///
 /// * Stop the outboxes of the old instances before you migrate. On PostgreSQL they fail afterwards, and on SQLite they
 ///   skip the events of new instances.
-/// * With your own migration tool, run both scripts of `OnceDb::MIGRATIONS`.
+/// * With your own migration tool, run all scripts of `OnceDb::MIGRATIONS`.
 /// * The migration builds two indexes, which blocks event writes for about a second per million events.
 /// * Before you convert a `Work` to `Steps`, deploy your service once with this version of the library.
 /// * An event that an old instance wrote keeps its number as its idempotency key, because an old relay may already
@@ -124,6 +137,13 @@ pub async fn create_tables<D: OnceDb>(pool: &Pool<D>) -> Result<(), sqlx::Error>
                 migrate(pool, version, part).await?;
             }
         }
+    }
+    // The script takes an index of this name as built.
+    if found(pool).await? == 3 {
+        return Err(setup(
+            "the index leasehold_once_hash is not valid, because its concurrent build has failed or is still running; wait for it, or \
+             run DROP INDEX leasehold_once_hash, and start again",
+        ));
     }
     Ok(())
 }

@@ -24,9 +24,9 @@ pub(super) fn after_nothing(age: Duration, retry_after: Option<Duration>, longes
     retry_after.map_or_else(|| age.max(FIRST).min(longest), |asked| asked.clamp(FIRST, MAX))
 }
 
-/// The pause while the outside party decides.
-pub(super) fn while_pending(age: Duration) -> Duration {
-    (age / 4).clamp(PENDING_MIN, MAX)
+/// The pause while the outside party decides. It ends at `age_limit`, so that people learn at once when the asking stops.
+pub(super) fn while_pending(age: Duration, age_limit: Duration) -> Duration {
+    (age / 4).min(age_limit.checked_sub(age).unwrap_or(MAX)).clamp(PENDING_MIN, MAX)
 }
 
 #[cfg(test)]

@@ -62,16 +62,28 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         } else {
             note_late_effect(&self.store, id, effect, Self::is_same_effect).await?
         };
-        match &late {
+        let counter = match &late {
             LateEffect::Known => return Ok(is_recorded),
             LateEffect::AfterRefusal => {
                 tracing::error!(work = W::NAME, key = %id.key, effect, "the request was refused, but took effect outside");
+                &self.counters.late_effects
             }
             LateEffect::Second(first) => {
                 tracing::error!(work = W::NAME, key = %id.key, effect, first, "the request took effect outside a second time");
+                &self.counters.late_effects
             }
-        }
-        self.counters.late_effects.fetch_add(1, Ordering::Relaxed);
+            LateEffect::Unverified => {
+                tracing::warn!(
+                    work = W::NAME,
+                    key = %id.key,
+                    effect,
+                    "an effect was reported for a request whose own effect is no longer stored; it may be the first one again, \
+                     or a second one: check with the outside party"
+                );
+                &self.counters.unverified_effects
+            }
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
         Ok(is_recorded)
     }
 

@@ -1,12 +1,14 @@
 //! Advances one request from its current state to its answer. Callers and the reconciler use the same code.
 //!
 //! `hold`: takes the record. `outside`: calls the outside party. `back_off`: when to call or ask it again.
-//! `decision`: outcomes that others report. `transaction`: writes the outcome.
+//! `too_old`: requests whose id it may have forgotten. `decision`: outcomes that others report. `transaction`: writes
+//! the outcome.
 
 mod back_off;
 mod decision;
 mod hold;
 mod outside;
+mod too_old;
 mod transaction;
 
 use std::sync::Arc;
@@ -21,7 +23,7 @@ use crate::counters::Counters;
 use crate::db::{OnceDb, Place, PooledConnection, Store};
 use crate::error::{EngineError, RunError};
 use crate::json;
-use crate::key::{Forgotten, RecordId, StepId};
+use crate::key::{RecordId, StepId, age_limit};
 use crate::leases::{Held, Leases};
 use crate::outcome::{CallError, Failure, NotYet, with_causes};
 use crate::record::{
@@ -180,7 +182,11 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
             // The call took effect, whatever the outside party says.
             (_, Some(error)) => Err(format!("the stored effect cannot be read: {error}").into()),
             (None | Some(Err(CallError::NotDone { retry_after: None, .. })), None) => {
-                if let Some(reply) = self.begin(request, value, &mut registered).await? {
+                // No call follows for an old request. If it were begun at each check, a crash would put it in doubt.
+                let must_reserve = W::in_steps(&self.work).is_some() && registered.step.is_none();
+                if (must_reserve || step.within(W::ID_MEMORY).is_ok())
+                    && let Some(reply) = self.begin(request, value, &mut registered).await?
+                {
                     return Ok(reply);
                 }
                 return self.call_and_conclude(request, value, step, held, &registered).await;
@@ -209,24 +215,6 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
         }
         let outcome = self.call(step, value, registered.token).await;
         self.conclude(request, value, registered, outcome).await
-    }
-
-    /// Suspends a request that is too old for a call. Its state still says whether an earlier call may have been made.
-    async fn leave_to_a_person(
-        &self,
-        request: &Request,
-        value: &W::Request,
-        registered: &Registered,
-        forgotten: Forgotten,
-    ) -> Result<Reply, EngineError> {
-        let (problem, retry_after) = (forgotten.to_string(), self.settings.look_every_max);
-        let to =
-            Suspension { is_decided: false, ..Suspension::unresolved(registered, &problem, retry_after) };
-        if self.change(&request.id, registered.token, Change::Suspend(to)).await? {
-            Ok(Reply::Unresolved { problem, retry_after })
-        } else {
-            self.follow_change(request, value, registered.token).await
-        }
     }
 
     /// Writes what the outside party has said.
@@ -446,7 +434,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
                 to.look_after = retry_after;
                 Reply::NotDone { reason, retry_after }
             }
-            CallError::Unknown(error) if registered.step != Some(Step::Accepted) => {
+            CallError::Unknown(error) if registered.step != Some(Step::Accepted) || to.is_decided => {
                 let problem = with_causes(&*error);
                 to.unknown_count = registered.unknown_count.saturating_add(1);
                 to.problem = Some(problem.clone());
@@ -456,16 +444,19 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
             // A party that has accepted the call reports its decision, even if it cannot be asked.
             CallError::Pending | CallError::Unknown(_) => {
                 to.step = registered.step.map(|_| Step::Accepted);
-                to.look_after = back_off::while_pending(registered.age);
+                to.problem = too_old::pending_problem(&error);
+                to.look_after = back_off::while_pending(registered.age, age_limit(W::ID_MEMORY));
                 Reply::Pending { retry_after: to.look_after }
             }
         };
         let suspend = || self.change(&request.id, registered.token, Change::Suspend(to.clone()));
-        if self.insist(&request.id, suspend).await? {
-            Ok(reply)
-        } else {
-            self.follow_change(request, value, registered.token).await
+        if !self.insist(&request.id, suspend).await? {
+            return self.follow_change(request, value, registered.token).await;
         }
+        if let (Reply::Pending { .. }, Some(problem), false) = (&reply, &to.problem, registered.is_too_old) {
+            tracing::warn!(work = W::NAME, key = %request.id.key, problem, "the outside party is no longer asked");
+        }
+        Ok(reply)
     }
 
     /// Suspends a request whose known outcome could not be written. The reconciler checks it less and less

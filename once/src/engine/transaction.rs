@@ -335,6 +335,7 @@ impl<D: OnceDb, W: Work<D>> Engine<D, W> {
     }
 
     pub(super) fn refusal(&self, reason: &str) -> Change {
-        Change::Refuse { reason: reason.to_owned(), keep: self.settings.keep }
+        let is_remembered = W::no_effect().is_none();
+        Change::Refuse { reason: reason.to_owned(), keep: self.settings.keep, is_remembered }
     }
 }

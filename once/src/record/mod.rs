@@ -1,16 +1,19 @@
 //! One record for each request: how it is read and changed, and the rules for interpreting it. `statement` has the SQL.
+//! `late_effect`: effects that are reported for a finished request.
 
+mod late_effect;
 mod statement;
 
 use std::time::Duration;
 
 use serde::Serialize;
 
+pub(crate) use self::late_effect::{LateEffect, note_late_effect, recorded_effect};
 use crate::db::{OnceDb, Place, PooledConnection, Row, Store, Value, millis};
 use crate::error::RunError;
 use crate::fingerprint::Signature;
 use crate::json::{self, Stored};
-use crate::key::{Key, RecordId};
+use crate::key::{ERASED, Key, RecordId, key_hash, salted};
 
 /// The record as its holder finds it after registering.
 #[derive(Clone, Debug)]
@@ -29,6 +32,8 @@ pub(crate) struct Registered {
     pub(crate) step: Option<Step>,
     /// The time since the request arrived.
     pub(crate) age: Duration,
+    /// Whether the previous holder found the request too old for the outside party.
+    pub(crate) is_too_old: bool,
 }
 
 /// The progress of [`Steps`](crate::Steps), stored in the column `step`. A plain [`Work`](crate::Work) has
@@ -76,6 +81,7 @@ impl Registered {
             refusal: None,
             step: None,
             age: Duration::ZERO,
+            is_too_old: false,
         }
     }
 
@@ -93,6 +99,7 @@ impl Registered {
             refusal: row.text_or_null()?,
             step: row.text_or_null()?.as_deref().map(Step::of_name),
             age: row.duration()?,
+            is_too_old: row.text_or_null()?.is_some(),
         })
     }
 }
@@ -171,6 +178,11 @@ impl Request {
         Ok(Self { id: RecordId { work, key }, signature, text, is_recorded: false, is_background: false })
     }
 
+    /// Whether a record with this signature was made for this request. An erased record has it salted.
+    pub(crate) fn is_signed(&self, stored: &str) -> bool {
+        stored == self.signature || stored == salted(self.id.work, &self.id.key, &self.signature)
+    }
+
     /// Whether this stored request equals one with another signature. Without its content, nobody can tell.
     pub(crate) fn has_content<R: Stored>(&self, request: &R) -> Result<bool, serde_json::Error> {
         Ok(!self.text.is_empty() && json::is_same(&self.text, request)?)
@@ -206,14 +218,21 @@ fn with(id: &RecordId, more: impl IntoIterator<Item = Value>) -> Vec<Value> {
     values
 }
 
+/// The parameters of `own_or_erased`.
+fn own_or_erased(id: &RecordId) -> Vec<Value> {
+    with(id, [ERASED.into(), key_hash(id.work, &id.key).into()])
+}
+
 /// The first parameters of the statements that insert a record.
 fn new_row(request: &Request) -> Vec<Value> {
     let Request { id, signature, text, .. } = request;
-    with(id, [signature.as_str().into(), id.lease_name().into(), text.as_str().into()])
+    with(id, [signature.as_str().into(), key_hash(id.work, &id.key).into(), text.as_str().into()])
 }
 
-/// The reason for a remembered key that was refused. It had a late effect, or one that was reversed.
-const REASON_EXPIRED: &str =
+/// The reason for a remembered key that was refused.
+const REASON_EXPIRED: &str = "the reason has expired; nothing was run again";
+/// The same if it had a late effect, or one that was reversed.
+const REASON_EXPIRED_WITH_EFFECT: &str =
     "the reason has expired, and an outside effect was reported; nothing was run again";
 
 /// Reads the record without registering. A finished record is final, and only applies to the request that it
@@ -222,7 +241,7 @@ pub(crate) async fn look<D: OnceDb>(
     place: Place<'_, D>,
     request: &Request,
 ) -> Result<Option<Reply>, sqlx::Error> {
-    let Some(mut row) = place.fetch_first(&statement::LOOK, named(&request.id)).await? else {
+    let Some(mut row) = place.fetch_first(&statement::LOOK, own_or_erased(&request.id)).await? else {
         return Ok(None);
     };
     let (state, signature, json, reason) = (row.text()?, row.text()?, row.text()?, row.text()?);
@@ -231,10 +250,12 @@ pub(crate) async fn look<D: OnceDb>(
     Ok(Some(match state.as_str() {
         // Also for another request: its caller may have missed the refusal, and takes another key now. After a late
         // effect, that would be a second payment.
-        "FAILED" if with_effect.is_none() => Reply::Refused { reason },
-        _ if signature != request.signature => Reply::OtherRequest,
+        "FAILED" if with_effect.is_none() => {
+            Reply::Refused { reason: if is_remembered { REASON_EXPIRED.to_owned() } else { reason } }
+        }
+        _ if !request.is_signed(&signature) => Reply::OtherRequest,
         "COMPLETED" if is_remembered => Reply::AnswerExpired,
-        "FAILED" if is_remembered => Reply::Refused { reason: REASON_EXPIRED.to_owned() },
+        "FAILED" if is_remembered => Reply::Refused { reason: REASON_EXPIRED_WITH_EFFECT.to_owned() },
         "COMPLETED" => Reply::Answer { json, is_replay: true },
         "FAILED" => Reply::Refused { reason },
         _ if left.is_zero() && !retry_after.is_zero() => Reply::NotDone { reason, retry_after },
@@ -247,7 +268,7 @@ pub(crate) async fn recorded<D: OnceDb>(
     place: Place<'_, D>,
     id: &RecordId,
 ) -> Result<Option<Request>, sqlx::Error> {
-    let row = place.fetch_first(&statement::RECORDED, named(id)).await?;
+    let row = place.fetch_first(&statement::RECORDED, own_or_erased(id)).await?;
     let request = |mut row: Row| {
         Ok(Request {
             id: id.clone(),
@@ -260,7 +281,7 @@ pub(crate) async fn recorded<D: OnceDb>(
     row.map(request).transpose()
 }
 
-/// Adds a request whose call comes next, with the token of its holder. Returns `false` if a record with this key exists.
+/// Adds a request whose call comes next, with the token of its holder. Returns `false` if the key is recorded or erased.
 pub(crate) async fn start<D: OnceDb>(
     place: Place<'_, D>,
     request: &Request,
@@ -327,8 +348,8 @@ pub(crate) enum Change {
     Lock,
     /// COMPLETED, with the answer as JSON.
     Complete { answer: String, keep: Duration },
-    /// FAILED, with the reason.
-    Refuse { reason: String, keep: Duration },
+    /// FAILED, with the reason. `is_remembered` says whether the key stays after `keep`.
+    Refuse { reason: String, keep: Duration, is_remembered: bool },
     /// The request continues later.
     Suspend(Suspension),
     /// Extends the lease of the row.
@@ -380,7 +401,9 @@ pub(crate) async fn change<D: OnceDb>(
         Change::TakeBeginBack => (&statement::TAKE_BEGIN_BACK, vec![]),
         Change::Lock => (&statement::LOCK, vec![]),
         Change::Complete { answer, keep } => (&statement::COMPLETE, vec![answer.into(), millis(keep).into()]),
-        Change::Refuse { reason, keep } => (&statement::REFUSE, vec![text(reason), millis(keep).into()]),
+        Change::Refuse { reason, keep, is_remembered } => {
+            (&statement::REFUSE, vec![text(reason), millis(keep).into(), i64::from(is_remembered).into()])
+        }
         Change::Suspend(to) => {
             let more = vec![
                 if to.is_begun { "PROCESSING" } else { "PENDING" }.into(),
@@ -441,50 +464,18 @@ pub(crate) async fn decide<D: OnceDb>(
     Ok(!place.fetch(statement, values).await?.is_empty())
 }
 
-/// The effect that the record has.
-pub(crate) async fn recorded_effect<D: OnceDb>(
+/// Lets a request that is too old, and whose calls all did nothing, start its age again. Returns `false` for any other
+/// request.
+pub(crate) async fn send_now<D: OnceDb>(
     store: &Store<D>,
-    id: &RecordId,
-) -> Result<Option<String>, sqlx::Error> {
-    let row = store.fetch_first(&statement::EFFECTS, named(id)).await?;
-    row.map_or(Ok(None), |mut row| row.text_or_null())
+    work: &str,
+    key: &Key,
+) -> Result<bool, sqlx::Error> {
+    let values = vec![work.into(), key.scope().into(), key.id().into()];
+    Ok(!store.fetch(&statement::SEND_NOW, values).await?.is_empty())
 }
 
-/// What it means if an effect is reported that the request should not have.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum LateEffect {
-    /// It was reported before.
-    Known,
-    /// The request was refused, and took effect all the same.
-    AfterRefusal,
-    /// The request had this other effect before. It may have taken effect twice.
-    Second(String),
-}
-
-/// Compares an effect with the recorded one. Records it if it is new.
-pub(crate) async fn note_late_effect<D: OnceDb>(
-    store: &Store<D>,
-    id: &RecordId,
-    effect: &str,
-    is_same: impl Fn(&str, &str) -> bool,
-) -> Result<LateEffect, sqlx::Error> {
-    /// The start of the problem of a request with two effects.
-    const TWICE: &str = "took effect a second time: ";
-    if !store.fetch(&statement::SAVE_LATE_EFFECT, with(id, [effect.into()])).await?.is_empty() {
-        return Ok(LateEffect::AfterRefusal);
-    }
-    let Some(mut row) = store.fetch_first(&statement::EFFECTS, named(id)).await? else {
-        return Ok(LateEffect::Known);
-    };
-    let (first, problem) = (row.text_or_null()?, row.text()?);
-    let known = first.as_deref().into_iter().chain(problem.strip_prefix(TWICE));
-    let is_known = known.into_iter().any(|known| is_same(known, effect));
-    let Some(first) = first.filter(|_| !is_known) else { return Ok(LateEffect::Known) };
-    store.fetch(&statement::SAVE_SECOND_EFFECT, with(id, [format!("{TWICE}{effect}").into()])).await?;
-    Ok(LateEffect::Second(first))
-}
-
-/// Adds a request for the reconciler. Returns `false` if a record with this key exists.
+/// Adds a request for the reconciler. Returns `false` if the key is recorded or erased.
 pub(crate) async fn add<D: OnceDb>(place: Place<'_, D>, request: &Request) -> Result<bool, sqlx::Error> {
     Ok(!place.fetch(&statement::ADD, new_row(request)).await?.is_empty())
 }

@@ -1,4 +1,7 @@
 //! Statements on one record, which the first three parameters identify.
+//!
+//! A statement that inserts a record has the hash of its key in `$5`. It yields to both unique indexes: that of the keys,
+//! and that of the hashes, which also has the erased keys.
 
 use crate::db::{Statement, sql};
 
@@ -6,18 +9,17 @@ pub(super) const LOOK: Statement = sql!(
     "SELECT state, signature, answer, problem, leased_until_ms - " now ",
          CASE WHEN step = 'NOT_DONE' THEN due_at_ms - " now " END,
          CASE WHEN effect IS NOT NULL THEN state END, CASE WHEN " remembered " THEN state END
-     FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
+     FROM " own_or_erased
 );
 
-pub(super) const RECORDED: Statement =
-    sql!("SELECT signature, request FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3");
+pub(super) const RECORDED: Statement = sql!("SELECT signature, request FROM " own_or_erased);
 
 /// Adds a request for the reconciler.
 pub(super) const ADD: Statement = sql!(
     "INSERT INTO leasehold_once
          (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
      VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', 0, 0, " now ", " now ")
-     ON CONFLICT (work, scope, key) DO NOTHING RETURNING token, " durable
+     ON CONFLICT DO NOTHING RETURNING token, " durable
 );
 
 /// Adds a request with its holder, as one whose call may have been made. `$8` is the token, `$9` how long the row is
@@ -26,19 +28,45 @@ pub(super) const START: Statement = sql!(
     "INSERT INTO leasehold_once
          (work, scope, key, signature, lease, request, state, token, leased_until_ms, step, created_at_ms, due_at_ms)
      VALUES ($1, $2, $3, $4, $5, $6, 'PROCESSING', $8, COALESCE(" now " + NULLIF($9, 0), 0), $10, " now ", " now " + $7)
-     ON CONFLICT (work, scope, key) DO NOTHING RETURNING token, " durable
+     ON CONFLICT DO NOTHING RETURNING token, " durable
 );
+
+/// Adds a record with a token and the end of its row's lease, or changes the existing one if that is free. `$7` is when
+/// the record is due.
+macro_rules! add_or_change {
+    (add [$($added:tt)+] set [$($changed:tt)+] if [$($condition:tt)+]) => {
+        Statement {
+            // With `DO UPDATE`, PostgreSQL yields to one index only, and a conflict in the other is an error.
+            postgres: sql!(
+                "WITH added AS (
+                     INSERT INTO leasehold_once
+                         (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
+                     VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', " $($added)+ ", " now ", " now " + $7)
+                     ON CONFLICT DO NOTHING RETURNING " registered ", " durable "),
+                 changed AS (
+                     UPDATE leasehold_once AS r SET " $($changed)+ ", due_at_ms = " now " + $7
+                     WHERE NOT EXISTS (SELECT FROM added) AND work = $1 AND scope = $2 AND key = $3 AND signature = $4
+                       AND " $($condition)+ " RETURNING " registered ", " durable ")
+                 SELECT * FROM added UNION ALL SELECT * FROM changed"
+            )
+            .postgres,
+            sqlite: sql!(
+                "INSERT INTO leasehold_once AS r
+                     (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
+                 VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', " $($added)+ ", " now ", " now " + $7)
+                 ON CONFLICT (work, scope, key) DO UPDATE SET " $($changed)+ ", due_at_ms = " now " + $7
+                     WHERE r.signature = $4 AND " $($condition)+ "
+                 ON CONFLICT DO NOTHING RETURNING " registered
+            )
+            .sqlite,
+        }
+    };
+}
 
 /// Registers the token of a lease. Returns the record as it is *after* that, when no earlier holder can
 /// change it.
-pub(super) const REGISTER_NEW: Statement = sql!(
-    "INSERT INTO leasehold_once AS r
-         (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
-     VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', $8, 0, " now ", " now " + $7)
-     ON CONFLICT (work, scope, key) DO UPDATE SET token = excluded.token, due_at_ms = excluded.due_at_ms
-     WHERE r.token < excluded.token AND r.signature = excluded.signature AND " free "
-     RETURNING " registered ", " durable
-);
+pub(super) const REGISTER_NEW: Statement =
+    add_or_change!(add ["$8, 0"] set ["token = $8"] if ["r.token < $8 AND " free]);
 
 /// Like `REGISTER_NEW`, for a request that was read from its record. If the record has been removed since,
 /// the request was finished, and must not run again.
@@ -49,14 +77,8 @@ pub(super) const REGISTER: Statement = sql!(
 );
 
 /// Like `REGISTER_NEW`, for a row that is itself the lease. Takes the row with the next token if it is free.
-pub(super) const TAKE_NEW: Statement = sql!(
-    "INSERT INTO leasehold_once AS r
-         (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms)
-     VALUES ($1, $2, $3, $4, $5, $6, 'PENDING', 1, " now " + $8, " now ", " now " + $7)
-     ON CONFLICT (work, scope, key) DO UPDATE SET
-         token = r.token + 1, leased_until_ms = excluded.leased_until_ms, due_at_ms = excluded.due_at_ms
-     WHERE r.signature = excluded.signature AND " free "
-     RETURNING " registered ", " durable
+pub(super) const TAKE_NEW: Statement = add_or_change!(
+    add ["1, " now " + $8"] set ["token = r.token + 1, leased_until_ms = " now " + $8"] if [free]
 );
 
 /// Like `TAKE_NEW`, for a request that was read from its record.
@@ -112,9 +134,11 @@ pub(super) const COMPLETE: Statement = sql!(
      WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished " RETURNING token, " durable
 );
 
+/// `$7` says whether the key is to be remembered. If not, the step tells the trigger in `schema/`.
 pub(super) const REFUSE: Statement = sql!(
     "UPDATE leasehold_once
-     SET state = 'FAILED', problem = $5, expires_at_ms = " now " + $6, leased_until_ms = 0
+     SET state = 'FAILED', problem = $5, expires_at_ms = " now " + $6, leased_until_ms = 0,
+         step = CASE $7 WHEN 1 THEN step ELSE 'DATABASE' END
      WHERE work = $1 AND scope = $2 AND key = $3 AND token = $4 AND " unfinished "
        AND (effect IS NULL OR refusal IS NOT NULL)
      RETURNING token, " durable
@@ -140,13 +164,17 @@ pub(super) const DECIDE_EFFECT: Statement = sql!(
 /// Keeps the effect of a request that was refused, if it is the first one.
 pub(super) const SAVE_LATE_EFFECT: Statement = sql!(
     "UPDATE leasehold_once SET effect = $4
-     WHERE work = $1 AND scope = $2 AND key = $3 AND state = 'FAILED' AND effect IS NULL RETURNING token, " durable
+     WHERE work = $1 AND scope = $2 AND key = $3 AND state = 'FAILED' AND effect IS NULL AND NOT " remembered "
+     RETURNING token, " durable
 );
 
-/// The effect of a request, and the problem if it is completed: `SAVE_SECOND_EFFECT`.
-pub(super) const EFFECTS: Statement = sql!(
-    "SELECT effect, CASE state WHEN 'COMPLETED' THEN problem END
-     FROM leasehold_once WHERE work = $1 AND scope = $2 AND key = $3"
+/// The effect of a request, and the problem in which a later one is noted.
+pub(super) const EFFECTS: Statement = sql!("SELECT effect, problem, state, CASE WHEN " remembered " THEN state END, scope, key FROM " own_or_erased);
+
+/// Notes that an effect was reported for a remembered key.
+pub(super) const NOTE_AFTER_EXPIRY: Statement = sql!(
+    "UPDATE leasehold_once SET effect = 'null', problem = $4
+     WHERE work = $1 AND scope = $2 AND key = $3 AND " remembered " RETURNING token, " durable
 );
 
 /// Keeps another effect of a completed request for people, and to recognise it when it is reported again.
@@ -162,6 +190,14 @@ pub(super) const DECIDE_REFUSAL: Statement = sql!(
      SET refusal = $4, state = CASE WHEN effect IS NULL THEN state ELSE 'PENDING' END, due_at_ms = " now "
      WHERE work = $1 AND scope = $2 AND key = $3 AND ($5 = 1 OR effect IS NULL) AND " unfinished "
      RETURNING token, " durable
+);
+
+/// The state is PENDING only if no call may have acted. The next token stops a holder that has read the old age, and
+/// would suspend the request again.
+pub(super) const SEND_NOW: Statement = sql!(
+    "UPDATE leasehold_once
+     SET created_at_ms = " now ", due_at_ms = " now ", unknown_count = 0, problem = NULL, token = token + 1, leased_until_ms = 0
+     WHERE work = $1 AND scope = $2 AND key = $3 AND state = 'PENDING' AND " too_old " RETURNING token, " durable
 );
 
 pub(super) const POSTPONE: Statement = sql!(

@@ -106,7 +106,7 @@ on_both_databases! {
         assert!(!admin.remove("payments", &Key::scoped("alice", "1")).await.unwrap());
         let removed = admin.remove_scope("alice").await.unwrap();
         assert_eq!((removed.removed, removed.unfinished), (1, 1));
-        let left = "SELECT scope || key FROM leasehold_once ORDER BY 1";
+        let left = "SELECT scope || key FROM leasehold_once WHERE scope <> 'sha256:erased' ORDER BY 1";
         let left: Vec<String> = sqlx::query_scalar(left).fetch_all(&pool).await.unwrap();
         assert_eq!(left, ["alice3", "bob1"]);
     }

@@ -1,6 +1,7 @@
 //! The command `leasehold-once`, as used by people on call and by scripts.
 
-use std::process::{Command, Output};
+use std::io::Write as _;
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
 use leasehold_once::{Key, Leases, Once, OnceDb, Settings};
@@ -9,6 +10,7 @@ use sqlx::{ConnectOptions as _, Pool};
 
 use crate::admin::patient;
 use crate::databases::{on_both_databases, pass_hours};
+use crate::parcels::{DAY_MIN, Parcels, record, send};
 use crate::payments::{Bank, Mood, Payments, order, written};
 
 fn url<D: OnceDb>(pool: &Pool<D>) -> String {
@@ -16,9 +18,16 @@ fn url<D: OnceDb>(pool: &Pool<D>) -> String {
 }
 
 async fn run(url: &str, arguments: &[&str]) -> Output {
+    run_and_answer(url, arguments, "").await
+}
+
+async fn run_and_answer(url: &str, arguments: &[&str], answer: &str) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_leasehold-once"));
     command.args(arguments).env("DATABASE_URL", url);
-    tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
+    let mut child =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    child.stdin.take().unwrap().write_all(answer.as_bytes()).unwrap();
+    tokio::task::spawn_blocking(move || child.wait_with_output().unwrap()).await.unwrap()
 }
 
 fn text(output: &Output) -> String {
@@ -105,6 +114,37 @@ on_both_databases! {
         assert!(ended.status.success() && text(&ended).contains("refused: refunded"), "{}", text(&ended));
     }
 
+    async fn old_requests_are_sent_after_a_warning_and_a_confirmation(pool) {
+        let (parcels, url) = (Parcels::<DAY_MIN>::default(), url::<Db>(&pool));
+        let once = parcels.once(&pool);
+        send(&once, "later").await.unwrap_err();
+        record::<Db>(&pool, [Key::scoped("alice", "1"), Key::new("2"), Key::new("3")]).await;
+        pass_hours!(pool, 28);
+        once.reconcile().await.unwrap();
+        let listed = text(&run(&url, &["list"]).await);
+        assert!(listed.contains("no call has acted") && listed.contains("it is pending"), "{listed}");
+        assert!(text(&run(&url, &["show", "parcels", "2"]).await).contains("until you run `send-now`"));
+        assert_eq!(in_json(&run(&url, &["show", "parcels", "later", "--json"]).await)["too_old"], json!(true));
+
+        for (arguments, answer, status, said, sent) in [
+            (&["parcels"][..], "", 2, "<KEY>", 0),
+            (&["parcels", "2", "--all"], "", 2, "cannot be used with", 0),
+            (&["parcels", "later", "--yes"], "", 1, "may have acted", 0),
+            (&["parcels", "--all"], "", 1, "pass --yes", 0),
+            (&["parcels", "2"], "no\n", 1, "nothing was changed", 0),
+            (&["parcels", "1", "--scope", "alice"], "yes\n", 0, "restored backup", 1),
+            (&["parcels", "1", "--scope", "alice", "--yes"], "", 1, "is COMPLETED", 0),
+            (&["parcels", "--all", "--yes"], "", 0, "restored backup", 2),
+            (&["parcels", "--all", "--yes"], "", 0, "no request of parcels waits", 0),
+        ] {
+            let before = parcels.calls();
+            let output = run_and_answer(&url, &[&["send-now"], arguments].concat(), answer).await;
+            assert!(output.status.code() == Some(status) && text(&output).contains(said), "{arguments:?}: {}", text(&output));
+            once.reconcile().await.unwrap();
+            assert_eq!(parcels.calls() - before, sent, "{arguments:?}");
+        }
+    }
+
     async fn text_of_users_moves_no_cursor(pool) {
         let bank = Bank::new(Mood::Speechless);
         let once = Once::new(pool.clone(), Leases::database(), Payments::at(&bank));
@@ -122,7 +162,7 @@ on_both_databases! {
         pass_hours!(pool, 3 * 24);
         let url = url::<Db>(&pool);
         let kept = text(&run(&url, &["keep", "payments", "--days", "1"]).await);
-        assert!(kept.contains("1 older ones were removed, of which 1 took effect"), "{kept}");
+        assert!(kept.contains("1 older ones were removed, of which 1 keep their keys"), "{kept}");
         let shown = text(&run(&url, &["show", "payments", "7"]).await);
         assert!(shown.contains("its key is remembered"), "{shown}");
         let shown = in_json(&run(&url, &["show", "payments", "7", "--json"]).await);

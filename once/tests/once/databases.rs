@@ -44,12 +44,20 @@ macro_rules! on_both_databases {
 }
 pub(crate) use on_both_databases;
 
+/// Makes all requests this many minutes older.
+macro_rules! pass_minutes {
+    ($pool:ident, $minutes:expr) => {
+        let older = "UPDATE leasehold_once
+            SET created_at_ms = created_at_ms - $1, due_at_ms = due_at_ms - $1, expires_at_ms = expires_at_ms - $1";
+        sqlx::query(older).bind(60_000_i64 * $minutes).execute(&$pool).await.unwrap();
+    };
+}
+pub(crate) use pass_minutes;
+
 /// Makes all requests this many hours older.
 macro_rules! pass_hours {
     ($pool:ident, $hours:expr) => {
-        let older = "UPDATE leasehold_once
-            SET created_at_ms = created_at_ms - $1, due_at_ms = due_at_ms - $1, expires_at_ms = expires_at_ms - $1";
-        sqlx::query(older).bind(3_600_000_i64 * $hours).execute(&$pool).await.unwrap();
+        $crate::databases::pass_minutes!($pool, 60 * $hours);
     };
 }
 pub(crate) use pass_hours;

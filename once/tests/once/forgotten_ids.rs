@@ -1,84 +1,21 @@
 //! An outside party gets no id that it may have forgotten.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use leasehold_once::admin::{Admin, RequestState};
-use leasehold_once::{
-    CallError, InSteps, Key, Leases, Once, OnceDb, Outcome, RunError, StepId, Steps, Tx, Work,
-};
+use leasehold_once::admin::{Admin, RequestSearch, RequestState};
+use leasehold_once::{Key, Leases, Once, OnceDb, RunError, Work};
 use sqlx::Pool;
 
 use crate::admin::patient;
-use crate::databases::{on_both_databases, pass_hours};
+use crate::databases::{on_both_databases, pass_hours, pass_minutes};
+use crate::log::Log;
+use crate::parcels::{DAY_MIN, Parcels, assert_too_old, record, send};
 use crate::payments::{Bank, Mood, Payments, order, written};
 
-/// A warehouse that cannot be asked, so `resolve` repeats the call. The request says what the warehouse answers. With
-/// `IS_LONG`, it remembers ids for a week.
-#[derive(Clone, Default)]
-struct Parcels<const IS_LONG: bool>(Arc<AtomicU32>);
-
-impl<const IS_LONG: bool> Parcels<IS_LONG> {
-    fn calls(&self) -> u32 {
-        self.0.load(Ordering::Relaxed)
-    }
-}
-
-macro_rules! parcels {
-    ($is_long:literal $(, $memory:item)?) => {
-        impl<D: OnceDb> Steps<D> for Parcels<$is_long> {
-            const NAME: &'static str = "parcels";
-            $($memory)?
-            type Request = String;
-            type Effect = ();
-            type Answer = ();
-
-            async fn act(&self, id: &StepId, answer: &String) -> Result<(), CallError> {
-                if answer == "within an hour" {
-                    id.within(Duration::from_secs(3_600))?;
-                }
-                self.0.fetch_add(1, Ordering::Relaxed);
-                match answer.as_str() {
-                    "sent" => Ok(()),
-                    "busy" => Err(CallError::not_done("busy")),
-                    "later" => Err(CallError::Pending),
-                    _ => Err("no answer".into()),
-                }
-            }
-
-            async fn resolve(&self, id: &StepId, answer: &String) -> Result<(), CallError> {
-                Steps::<D>::act(self, id, answer).await
-            }
-
-            async fn settle(&self, _: &mut Tx<'_, D>, _: &String, (): &()) -> Outcome<()> {
-                Ok(())
-            }
-        }
-    };
-}
-parcels!(false);
-parcels!(true, const ID_MEMORY: Duration = Duration::from_secs((7 * 24 - 1) * 3_600););
+const WEEK_MIN: u64 = 7 * DAY_MIN;
 
 fn once<D: OnceDb, W: Work<D>>(pool: &Pool<D>, work: W) -> Once<D, W> {
     Once::with_settings(pool.clone(), Leases::database(), work, patient())
-}
-
-/// Sends a parcel whose key is the warehouse's answer.
-async fn send<D: OnceDb, W>(once: &Once<D, W>, answer: &str) -> Result<(), RunError>
-where
-    W: Work<D, Request = String, Answer = ()>,
-{
-    once.run(Key::new(answer), answer.to_owned()).await
-}
-
-#[track_caller]
-fn assert_too_old<A: std::fmt::Debug>(outcome: &Result<A, RunError>, age: &str) {
-    let expected = format!("older than the {age} for");
-    assert!(
-        matches!(outcome, Err(RunError::Unresolved { problem, .. }) if problem.contains(&expected)),
-        "{outcome:?}"
-    );
 }
 
 on_both_databases! {
@@ -98,8 +35,8 @@ on_both_databases! {
     }
 
     async fn neither_a_call_nor_a_question_is_sent_after_23_hours(pool) {
-        let parcels = Parcels::<false>::default();
-        let once = once(&pool, InSteps(parcels.clone()));
+        let parcels = Parcels::<DAY_MIN>::default();
+        let once = parcels.once(&pool);
         for hours in [0, 22] {
             pass_hours!(pool, hours);
             for answer in ["silent", "busy", "later"] {
@@ -122,33 +59,55 @@ on_both_databases! {
     }
 
     async fn a_party_with_a_longer_memory_is_called_for_longer(pool) {
-        let parcels = Parcels::<true>::default();
-        let once = once(&pool, InSteps(parcels.clone()));
+        let parcels = Parcels::<WEEK_MIN>::default();
+        let once = parcels.once(&pool);
         send(&once, "silent").await.unwrap_err();
-        send(&once, "within an hour").await.unwrap_err();
+        send(&once, "silent within an hour").await.unwrap_err();
         let before = parcels.calls();
         pass_hours!(pool, 166);
         send(&once, "silent").await.unwrap_err();
-        assert_too_old(&send(&once, "within an hour").await, "1 h");
+        assert_too_old(&send(&once, "silent within an hour").await, "54 min");
         pass_hours!(pool, 1);
         assert_too_old(&send(&once, "silent").await, "6 days 23 h");
         assert_eq!(parcels.calls(), before + 1);
     }
 
+    async fn a_pending_request_is_listed_and_counted_from_the_limit_on(pool) {
+        let (once, admin) = (Parcels::<DAY_MIN>::default().once(&pool), Admin::new(pool.clone()));
+        let figures = async || {
+            once.reconcile().await.unwrap();
+            let status = once.status().await.unwrap();
+            (status.pending_too_old, status.unresolved, admin.requests(&RequestSearch::default()).await.unwrap().len())
+        };
+        send(&once, "later").await.unwrap_err();
+        // The next question would be an hour later.
+        pass_minutes!(pool, 23 * 60 - 10);
+        assert_eq!(figures().await, (0, 0, 0));
+        pass_minutes!(pool, 10);
+        assert_eq!(figures().await, (1, 0, 1));
+        assert!(once.status().await.unwrap().to_string().contains("leasehold_once_pending_too_old{work=\"parcels\"} 1\n"));
+        let request = admin.request("parcels", &Key::new("later")).await.unwrap().unwrap().report;
+        assert!(request.is_too_old && !request.is_unsent() && request.due_in > Duration::from_secs(600), "{request:?}");
+        pass_hours!(pool, 48);
+        assert_eq!(figures().await, (1, 0, 1));
+        pass_hours!(pool, 1);
+        assert_eq!(figures().await, (1, 1, 1));
+        once.settle(&Key::new("later"), ()).await.unwrap();
+        assert_eq!(figures().await, (0, 0, 0));
+    }
+
     async fn an_old_request_that_was_never_sent_says_so_and_goes_on_with_a_longer_limit(pool) {
         let key = Key::new("sent");
-        let mut tx = pool.begin().await.unwrap();
-        Tx::<Db>::new(&mut tx).request::<InSteps<Parcels<false>>>(&key, &"sent".to_owned()).await.unwrap();
-        tx.commit().await.unwrap();
+        record::<Db>(&pool, [key.clone()]).await;
         pass_hours!(pool, 48);
-        let short = once(&pool, InSteps(Parcels::<false>::default()));
+        let short = Parcels::<DAY_MIN>::default().once(&pool);
         for _ in 0..2 {
             assert_too_old(&send(&short, "sent").await, "23 h");
         }
         let request = Admin::new(pool.clone()).request("parcels", &key).await.unwrap().unwrap();
         assert_eq!(request.report.state, RequestState::Pending);
         drop(short);
-        send(&once(&pool, InSteps(Parcels::<true>::default())), "sent").await.unwrap();
+        send(&Parcels::<WEEK_MIN>::default().once(&pool), "sent").await.unwrap();
     }
 
     async fn an_effect_that_was_saved_is_written_at_any_age(pool) {
@@ -161,4 +120,53 @@ on_both_databases! {
         assert_eq!(once.reconcile().await.unwrap(), 1);
         assert_eq!((bank.charged(), written::<Db>(&pool).await), ((1, 1), (1, 1)));
     }
+}
+
+#[tokio::test]
+async fn a_pending_request_is_logged_once_when_the_asking_stops() {
+    let (log, _capturing) = Log::capture();
+    let (_kept, pool) = crate::databases::sqlite().await;
+    let once = Parcels::<DAY_MIN>::default().once(&pool);
+    for (hours, lines) in [(0, 0), (22, 0), (1, 1), (1, 1)] {
+        pass_hours!(pool, hours);
+        assert!(matches!(send(&once, "later").await, Err(RunError::Pending { .. })));
+        let logged =
+            log.lines().into_iter().filter(|line| line.contains("no longer asked") && line.contains("later"));
+        assert_eq!(logged.count(), lines);
+    }
+}
+
+#[tokio::test]
+async fn the_margin_of_a_short_memory_is_a_tenth() {
+    let (_kept, pool) = crate::databases::sqlite().await;
+    let parcels = Parcels::<300>::default();
+    let once = parcels.once(&pool);
+    send(&once, "silent").await.unwrap_err();
+    let before = parcels.calls();
+    pass_minutes!(pool, 265);
+    send(&once, "silent").await.unwrap_err();
+    pass_minutes!(pool, 5);
+    assert_too_old(&send(&once, "silent").await, "4 h 30 min");
+    assert_eq!(parcels.calls(), before + 1);
+}
+
+#[tokio::test]
+async fn a_pending_request_is_counted_if_the_work_itself_stops_asking() {
+    let (_kept, pool) = crate::databases::sqlite().await;
+    let once = Parcels::<DAY_MIN>::default().once(&pool);
+    send(&once, "later within an hour").await.unwrap_err();
+    pass_hours!(pool, 1);
+    once.reconcile().await.unwrap();
+    let status = once.status().await.unwrap();
+    assert_eq!((status.pending_too_old, status.unresolved), (1, 0));
+}
+
+#[tokio::test]
+async fn a_pending_request_whose_reported_effect_cannot_be_read_is_unresolved() {
+    let (_kept, pool) = crate::databases::sqlite().await;
+    let once = Parcels::<DAY_MIN>::default().once(&pool);
+    send(&once, "later").await.unwrap_err();
+    Admin::new(pool.clone()).settle("parcels", &Key::new("later"), "7", false).await.unwrap();
+    once.reconcile().await.unwrap();
+    assert_eq!(once.status().await.unwrap().unresolved, 1);
 }

@@ -1,4 +1,4 @@
-//! A key that took effect never runs again, although its request and its answer expire.
+//! A key that took effect or was refused never runs again, although its request and its answer expire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,8 @@ use sqlx::Pool;
 
 use crate::admin::patient;
 use crate::databases::{on_both_databases, pass_hours, until_a_lock_is_awaited, until_count};
+use crate::log::Log;
+use crate::parcels::{DAY_MIN, Parcels, record, send};
 use crate::payments::{Bank, Mood, Payments, order, written};
 use crate::repetitions::Ledger;
 
@@ -42,7 +44,7 @@ where
 }
 
 #[track_caller]
-fn assert_expired<A: std::fmt::Debug>(outcome: &Result<A, RunError>) {
+pub(crate) fn assert_expired<A: std::fmt::Debug>(outcome: &Result<A, RunError>) {
     assert!(matches!(outcome, Err(RunError::AnswerExpired { .. })), "{outcome:?}");
 }
 
@@ -92,7 +94,7 @@ on_both_databases! {
         assert_eq!(written::<Db>(&pool).await, before);
     }
 
-    async fn a_refused_key_is_forgotten_unless_money_came_for_it(pool) {
+    async fn a_refused_key_stays_refused(pool) {
         let bank = Bank::new(Mood::Refuses);
         let once = eager(&pool, Payments::at(&bank), None);
         for id in ["declined", "paid late"] {
@@ -106,8 +108,62 @@ on_both_databases! {
         assert!(matches!(&late, Err(RunError::Refused { reason, .. }) if reason.contains("nothing was run again")), "{late:?}");
         let other = once.run(Key::new("paid late"), order("paid late", 200)).await;
         assert!(matches!(other, Err(RunError::OtherRequest { .. })), "{other:?}");
-        assert_eq!(once.run(Key::new("declined"), order("declined", 100)).await.unwrap(), "declined paid");
-        assert_eq!(bank.charged(), (1, 1));
+        for cents in [100, 200] {
+            let again = once.run(Key::new("declined"), order("declined", cents)).await;
+            assert!(matches!(&again, Err(RunError::Refused { reason, .. }) if reason.contains("nothing was run again")), "{again:?}");
+        }
+        once.refuse(&Key::new("declined"), "declined").await.unwrap();
+        assert_eq!(bank.charged(), (0, 0));
+    }
+
+    async fn a_refusal_is_remembered_before_and_after_a_reservation_but_not_inside_the_database(pool) {
+        let (parcels, admin) = (Parcels::<DAY_MIN>::default(), Admin::new(pool.clone()));
+        let (in_steps, in_database) = (parcels.once(&pool), eager(&pool, Ledger, None));
+        send(&in_steps, "busy").await.unwrap_err();
+        record::<Db>(&pool, [Key::new("sent")]).await;
+        for key in ["busy", "sent"] {
+            in_steps.refuse(&Key::new(key), "cancelled").await.unwrap();
+        }
+        let refused = in_database.run(Key::new("7"), order("7", 0)).await;
+        assert!(matches!(refused, Err(RunError::Refused { .. })), "{refused:?}");
+        for (work, expected) in [("parcels", (2, 2)), ("ledger", (1, 0))] {
+            let kept = admin.keep(work, Duration::ZERO).await.unwrap();
+            assert_eq!((kept.removed, kept.remembered), expected);
+        }
+        for key in ["busy", "sent"] {
+            assert!(matches!(send(&in_steps, key).await, Err(RunError::Refused { .. })), "{key}");
+        }
+        in_database.run(Key::new("7"), order("7", 100)).await.unwrap();
+    }
+
+    async fn a_charge_for_a_remembered_key_is_counted_and_is_late_only_after_a_refusal(pool) {
+        let bank = Bank::new(Mood::Charges);
+        let once = idle(&pool, &bank);
+        once.run(Key::new("paid"), order("paid", 100)).await.unwrap();
+        bank.turn(Mood::Refuses);
+        for id in ["declined", "paid late"] {
+            once.run(Key::new(id), order(id, 100)).await.unwrap_err();
+        }
+        once.settle(&Key::new("paid late"), "ch_0".to_owned()).await.unwrap_err();
+        Admin::new(pool.clone()).keep("payments", Duration::ZERO).await.unwrap();
+        for (id, charge, expected) in [
+            ("paid", "ch_1", (1, 1)),
+            ("paid", "ch_2", (2, 1)),
+            ("declined", "ch_3", (2, 2)),
+            ("declined", "ch_4", (2, 3)),
+            ("paid late", "ch_5", (2, 4)),
+        ] {
+            for _webhook in 0..2 {
+                match once.settle(&Key::new(id), charge.to_owned()).await {
+                    Ok(()) => assert_eq!(id, "paid"),
+                    Err(error) => assert!(id != "paid" && matches!(error, RunError::Refused { .. }), "{error}"),
+                }
+            }
+            let counts = once.status().await.unwrap().counts;
+            assert_eq!((counts.unverified_effects, counts.late_effects), expected, "{charge}");
+        }
+        let stored = "SELECT COUNT(*) FROM leasehold_once WHERE effect <> 'null' OR problem LIKE '%ch!_%' ESCAPE '!'";
+        assert_eq!(sqlx::query_scalar::<_, i64>(stored).fetch_one(&pool).await.unwrap(), 0);
     }
 
     async fn webhooks_and_follow_up_requests_change_nothing(pool) {
@@ -161,20 +217,22 @@ on_both_databases! {
         once.run(Key::new("paid"), order("paid", 100)).await.unwrap();
         bank.turn(Mood::Refuses);
         once.run(Key::new("declined"), order("declined", 100)).await.unwrap_err();
-        for (keep, expected) in [(Duration::ZERO, (0, 2, 1)), (Duration::ZERO, (0, 0, 0)), (DAY, (0, 0, 0))] {
+        for (keep, expected) in [(Duration::ZERO, (0, 2, 2)), (Duration::ZERO, (0, 0, 0)), (DAY, (0, 0, 0))] {
             let kept = admin.keep("payments", keep).await.unwrap();
             assert_eq!((kept.kept, kept.removed, kept.remembered), expected);
             assert_expired(&once.run(Key::new("paid"), order("paid", 100)).await);
         }
-        assert!(admin.request("payments", &Key::new("declined")).await.unwrap().is_none());
+        assert!(admin.request("payments", &Key::new("declined")).await.unwrap().unwrap().is_remembered);
     }
 
-    async fn removing_a_request_or_a_scope_leaves_no_key(pool) {
-        let (once, admin) = (idle(&pool, &Bank::new(Mood::Charges)), Admin::new(pool.clone()));
+    async fn removing_a_request_leaves_no_key(pool) {
+        let bank = Bank::new(Mood::Charges);
+        let (once, admin) = (idle(&pool, &bank), Admin::new(pool.clone()));
         let pay = async |id: &str| {
-            for scope in ["", "alice"] {
-                once.run(Key::scoped(scope, id), order(id, 100)).await.unwrap();
-            }
+            bank.turn(Mood::Charges);
+            once.run(Key::scoped("paid", id), order(id, 100)).await.unwrap();
+            bank.turn(Mood::Refuses);
+            once.run(Key::scoped("declined", id), order(id, 100)).await.unwrap_err();
         };
         pay("remembered").await;
         admin.keep("payments", Duration::ZERO).await.unwrap();
@@ -182,10 +240,10 @@ on_both_databases! {
         pass_hours!(pool, 8 * 24);
         pay("kept").await;
         for id in ["remembered", "expired", "kept"] {
-            assert!(admin.remove("payments", &Key::new(id)).await.unwrap(), "{id}");
+            for scope in ["paid", "declined"] {
+                assert!(admin.remove("payments", &Key::scoped(scope, id)).await.unwrap(), "{scope} {id}");
+            }
         }
-        let removed = admin.remove_scope("alice").await.unwrap();
-        assert_eq!((removed.removed, removed.unfinished), (3, 0));
         let left: Vec<String> = sqlx::query_scalar("SELECT key FROM leasehold_once").fetch_all(&pool).await.unwrap();
         assert_eq!(left, [""; 0]);
     }
@@ -232,10 +290,22 @@ async fn a_key_stays_in_the_schema_of_its_tenant() {
     sqlx::raw_sql(sqlx::AssertSqlSafe(create)).execute(&mut connection).await.unwrap();
     let expire = r#"INSERT INTO "Tenant A".leasehold_once
             (work, scope, key, signature, lease, request, state, token, leased_until_ms, created_at_ms, due_at_ms, expires_at_ms)
-        VALUES ('payments', '', '7', '', '', '{}', 'COMPLETED', 1, 0, 0, 0, 1);
+        VALUES ('payments', '', '7', '', '', '{}', 'COMPLETED', 1, 0, 0, 0, 1), ('payments', '', '8', '', '', '{}', 'FAILED', 1, 0, 0, 0, 1);
         DELETE FROM "Tenant A".leasehold_once"#;
     sqlx::raw_sql(expire).execute(&public).await.unwrap();
     let counts =
         r#"SELECT (SELECT COUNT(*) FROM "Tenant A".leasehold_once), (SELECT COUNT(*) FROM leasehold_once)"#;
-    assert_eq!(sqlx::query_as::<_, (i64, i64)>(counts).fetch_one(&public).await.unwrap(), (1, 0));
+    assert_eq!(sqlx::query_as::<_, (i64, i64)>(counts).fetch_one(&public).await.unwrap(), (2, 0));
+}
+
+#[tokio::test]
+async fn the_log_says_that_a_charge_for_a_remembered_key_may_be_the_first_one() {
+    let (log, _capturing) = Log::capture();
+    let (_kept, pool) = crate::databases::sqlite().await;
+    let once = idle(&pool, &Bank::new(Mood::Charges));
+    once.run(Key::new("A7"), order("A7", 100)).await.unwrap();
+    Admin::new(pool.clone()).keep("payments", Duration::ZERO).await.unwrap();
+    once.settle(&Key::new("A7"), "ch_2".to_owned()).await.unwrap();
+    let line = log.wait_for("may be the first one again").await;
+    assert!(line.contains("A7") && line.contains("ch_2"), "{line}");
 }

@@ -15,12 +15,17 @@ trait Released: OnceDb {
     const TABLES: &'static str;
     /// Lists each column with its type, nullability and default, and each index and trigger.
     const COLUMNS: &'static str;
-    const DROP_TRIGGER: &'static str;
+    /// Each drops something that a copy of the tables may lack.
+    const DROP_PARTS: [&'static str; 3];
 }
 
 impl Released for Sqlite {
     const TABLES: &'static str = include_str!("version-1/sqlite.sql");
-    const DROP_TRIGGER: &'static str = "DROP TRIGGER leasehold_once_remember";
+    const DROP_PARTS: [&'static str; 3] = [
+        "DROP TRIGGER leasehold_once_remember",
+        "DROP TRIGGER leasehold_once_remember_refusal",
+        "DROP INDEX leasehold_once_hash",
+    ];
     const COLUMNS: &'static str = "SELECT m.name || '.' || c.name || ' ' || c.type || c.\"notnull\" || coalesce(c.dflt_value, '')
         FROM sqlite_schema AS m, pragma_table_info(m.name) AS c WHERE m.name LIKE 'leasehold_%' AND m.type = 'table'
         UNION ALL SELECT name FROM sqlite_schema WHERE type IN ('index', 'trigger') ORDER BY 1";
@@ -28,7 +33,11 @@ impl Released for Sqlite {
 
 impl Released for Postgres {
     const TABLES: &'static str = include_str!("version-1/postgres.sql");
-    const DROP_TRIGGER: &'static str = "DROP TRIGGER leasehold_once_remember ON leasehold_once";
+    const DROP_PARTS: [&'static str; 3] = [
+        "DROP TRIGGER leasehold_once_remember ON leasehold_once",
+        "DROP TRIGGER leasehold_once_remember_refusal ON leasehold_once",
+        "DROP INDEX leasehold_once_hash",
+    ];
     const COLUMNS: &'static str = "SELECT table_name || '.' || column_name || ' ' || data_type || is_nullable || coalesce(column_default, '')
         FROM information_schema.columns WHERE table_name LIKE 'leasehold_%'
         UNION ALL SELECT indexname FROM pg_indexes WHERE tablename LIKE 'leasehold_%'
@@ -61,7 +70,7 @@ on_both_databases! {
     async fn tables_of_each_earlier_version_are_migrated_with_their_rows(pool) {
         let columns = async || sqlx::query_scalar::<Db, String>(Db::COLUMNS).fetch_all(&pool).await.unwrap();
         let newest = columns().await;
-        for version in [1, 2] {
+        for version in [1, 2, 3] {
             let mut connection = pool.acquire().await.unwrap();
             let scripts = [DROP, "DELETE FROM ledger", <Db as Released>::TABLES, ROWS];
             for script in scripts.iter().chain(&Db::MIGRATIONS[..version - 1]) {
@@ -72,7 +81,7 @@ on_both_databases! {
             recent.bind(jiff::Timestamp::now().as_millisecond()).execute(&pool).await.unwrap();
 
             let refused = once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap_err().to_string();
-            assert!(refused.contains(&format!("have version {version}, and this release needs version 3")), "{refused}");
+            assert!(refused.contains(&format!("have version {version}, and this release needs version 4")), "{refused}");
             assert!(refused.contains("create_tables"), "{refused}");
 
             // Several instances start at the same time.
@@ -95,12 +104,14 @@ on_both_databases! {
         }
     }
 
-    async fn tables_that_were_copied_without_their_trigger_get_it_back(pool) {
-        pool.execute(<Db as Released>::DROP_TRIGGER).await.unwrap();
-        let refused = once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap_err().to_string();
-        assert!(refused.contains("create_tables"), "{refused}");
-        create_tables(&pool).await.unwrap();
-        assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
+    async fn tables_that_were_copied_without_a_trigger_or_the_index_get_it_back(pool) {
+        for part in <Db as Released>::DROP_PARTS {
+            pool.execute(part).await.unwrap();
+            let refused = once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap_err().to_string();
+            assert!(refused.contains("create_tables"), "{refused}");
+            create_tables(&pool).await.unwrap();
+            assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
+        }
     }
 
     async fn tables_that_are_made_by_hand_are_migrated_by_hand(pool) {
@@ -131,6 +142,28 @@ async fn on_postgres_the_script_of_all_tables_migrates_old_ones() {
     pool.execute(sqlx::raw_sql(DROP)).await.unwrap();
     pool.execute(sqlx::raw_sql(Postgres::TABLES)).await.unwrap();
     pool.execute(sqlx::raw_sql(Postgres::SCHEMA)).await.unwrap();
+    assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
+}
+
+/// An index that is not valid would refuse no erased key.
+#[tokio::test]
+#[ignore = "needs PostgreSQL: make test-once"]
+async fn an_index_that_was_built_concurrently_counts_unless_its_build_has_failed() {
+    let Some((_kept, pool)) = crate::databases::postgres().await else { return };
+    let build = Postgres::MIGRATIONS[2].lines().last().unwrap().replace("INDEX", "INDEX CONCURRENTLY");
+    let build = async || pool.execute(sqlx::raw_sql(sqlx::AssertSqlSafe(build.clone()))).await;
+    for script in
+        [Postgres::DROP_PARTS[1], Postgres::DROP_PARTS[2], ROWS, "UPDATE leasehold_once SET lease = 'hash:'"]
+    {
+        pool.execute(sqlx::raw_sql(script)).await.unwrap();
+    }
+    build().await.unwrap_err();
+    pool.execute("UPDATE leasehold_once SET lease = ''").await.unwrap();
+    let refused = create_tables(&pool).await.unwrap_err().to_string();
+    assert!(refused.contains("run DROP INDEX leasehold_once_hash,"), "{refused}");
+    pool.execute("DROP INDEX leasehold_once_hash").await.unwrap();
+    build().await.unwrap();
+    create_tables(&pool).await.unwrap();
     assert_eq!(once(&pool).run(Key::new("7"), order("7", 100)).await.unwrap(), "7 paid");
 }
 

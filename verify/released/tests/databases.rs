@@ -221,6 +221,11 @@ where
     let other = orders.run(Key::scoped("alice", "order"), "coffee".to_owned()).await;
     assert!(matches!(other, Err(RunError::OtherRequest { .. })), "{other:?}");
 
+    // The released version has written no hash of this key.
+    assert_eq!(Admin::new(pool.clone()).remove_scope("alice").await.unwrap().removed, 1);
+    let erased = orders.run(Key::scoped("alice", "order"), "tea".to_owned()).await;
+    assert!(matches!(erased, Err(RunError::AnswerExpired { .. })), "{erased:?}");
+
     let made = Arc::default();
     let payments = Once::new(pool.clone(), Leases::database(), Payments(Arc::clone(&made)));
     for (order, answer) in [
@@ -243,9 +248,11 @@ where
     expected.sort();
     assert_eq!(made, expected);
 
-    // What was paid before the migration stays paid when its answer expires.
+    // What was paid or refused before the migration stays so when its answer expires.
     let kept = Admin::new(pool.clone()).keep("payments", Duration::ZERO).await.unwrap();
-    assert_eq!((kept.removed, kept.remembered), (6, 5));
+    assert_eq!((kept.removed, kept.remembered), (6, 6));
+    let again = outcome(&payments, "refused").await;
+    assert!(matches!(again, Err(RunError::Refused { .. })), "{again:?}");
     let again = outcome(&payments, "completed").await;
     assert!(matches!(again, Err(RunError::AnswerExpired { .. })), "{again:?}");
 

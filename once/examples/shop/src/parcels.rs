@@ -27,8 +27,8 @@ pub(crate) struct Parcel {
 
 impl Steps<Postgres> for Parcels {
     const NAME: &'static str = "tea-shop-parcels";
-    /// The warehouse forgets ids after a week. An hour is kept in reserve.
-    const ID_MEMORY: Duration = Duration::from_secs((7 * 24 - 1) * 3_600);
+    /// The warehouse forgets ids after a week.
+    const ID_MEMORY: Duration = Duration::from_secs(7 * 24 * 3_600);
     type Request = Parcel;
     type Effect = ();
     type Answer = ();
