@@ -212,6 +212,22 @@ groups:
           summary: "the job {{ $labels.name }} has not succeeded on any machine for longer than its period"
           runbook_url: https://git.example.com/leasehold/docs/runbooks.md#leaseholdjoblate
 
+      - alert: LeaseholdPaymentsPending
+        # A webhook may still come. After three days, LeaseholdPaymentsUnresolved pages.
+        expr: max by (job, work) (leasehold_once_pending_too_old) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} requests of {{ $labels.work }} are pending, and too old to ask about"
+          runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdpaymentspending
+
+      - alert: LeaseholdUnverifiedEffect
+        # Most of these repeat the first charge.
+        expr: sum by (job, work) (increase(leasehold_once_requests_total{outcome="unverified_effect"}[1h])) > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: an effect was reported for an expired request of {{ $labels.work }}, and may be a second one"
+          runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdunverifiedeffect
+
       - alert: LeaseholdEventsLate
         expr: max by (job) (leasehold_outbox_lag_seconds) > 30 or max by (job) (leasehold_outbox_dead) > 0
         labels: { severity: ticket }

@@ -114,6 +114,38 @@ tests:
               summary: "shop: a request of payments took effect after it was refused, or took effect twice"
               runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdlateeffect
 
+  - name: a pending payment that is too old to ask about wakes nobody
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_once_pending_too_old{job="shop", instance="a", work="payments"}', values: "0x6 2x6" }
+      - { series: 'leasehold_once_pending_too_old{job="shop", instance="b", work="payments"}', values: "0x6 2x6" }
+      - { series: 'leasehold_once_unresolved_age_seconds{job="shop", instance="a", work="payments"}', values: "0x13" }
+    alert_rule_test:
+      - { eval_time: 25s, alertname: LeaseholdPaymentsPending, exp_alerts: [] }
+      - { eval_time: 60s, alertname: LeaseholdPaymentsUnresolved, exp_alerts: [] }
+      - eval_time: 40s
+        alertname: LeaseholdPaymentsPending
+        exp_alerts:
+          - exp_labels: { job: shop, work: payments, severity: ticket }
+            exp_annotations:
+              summary: "shop: 2 requests of payments are pending, and too old to ask about"
+              runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdpaymentspending
+
+  - name: a charge that the bank reports for a remembered key wakes nobody
+    interval: 5s
+    input_series:
+      - { series: 'leasehold_once_requests_total{job="shop", instance="a", work="payments", outcome="unverified_effect"}', values: "0x6 1x6" }
+    alert_rule_test:
+      - { eval_time: 25s, alertname: LeaseholdUnverifiedEffect, exp_alerts: [] }
+      - { eval_time: 60s, alertname: LeaseholdLateEffect, exp_alerts: [] }
+      - eval_time: 40s
+        alertname: LeaseholdUnverifiedEffect
+        exp_alerts:
+          - exp_labels: { job: shop, work: payments, severity: ticket }
+            exp_annotations:
+              summary: "shop: an effect was reported for an expired request of payments, and may be a second one"
+              runbook_url: https://git.example.com/leasehold/once/docs/runbooks.md#leaseholdunverifiedeffect
+
   # The following tests use Prometheus's default interval.
 
   - name: alerts fire when metrics are scraped once a minute

@@ -1,5 +1,5 @@
 //! `payments alerts`: causes the alerts of `deploy/prometheus` on real servers. `LeaseholdLateEffect` is missing: it
-//! takes a person who refuses a payment.
+//! takes a person who refuses a payment. `LeaseholdPaymentsPending` and `LeaseholdUnverifiedEffect` take hours or days.
 //!
 //! A real Prometheus scrapes one service for each fault. Each service has its own servers, bank and
 //! customers, and all faults start at the same time. Each must fire its alert within a minute, and no other.
