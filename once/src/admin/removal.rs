@@ -15,29 +15,33 @@ const FINISHED: Statement = sql!(
      WHERE work = $1 AND scope = $2 AND state IN ('COMPLETED', 'FAILED') ORDER BY key LIMIT $3"
 );
 
-// In these two, `$1` has the key, its hash and the salted signature of each request. `$2` is the work, `$3` the scope,
-// and `$4` the scope of erased keys.
-
-/// Makes room for the hash of a key that an instance of 0.2.0 has run again after its erasure. The new record protects the
-/// key meanwhile.
-const REMOVE_EARLIER_HASHES: Statement = sql!(
-    "DELETE FROM leasehold_once WHERE work = $2 AND scope = $4 AND key IN (
-         SELECT g.value ->> 1 FROM " elements " AS g
-         WHERE (SELECT o.state FROM leasehold_once AS o WHERE o.work = $2 AND o.scope = $3 AND o.key = g.value ->> 0)
-             IN ('COMPLETED', 'FAILED'))"
+/// Makes room for the hash `$5` of a key that an instance of 0.2.0 has run again after its erasure. The new record protects
+/// the key meanwhile.
+const REMOVE_EARLIER_HASH: Statement = sql!(
+    "DELETE FROM leasehold_once WHERE work = $1 AND scope = $4 AND key = $5
+       AND (SELECT o.state FROM leasehold_once AS o WHERE o.work = $1 AND o.scope = $2 AND o.key = $3) IN ('COMPLETED', 'FAILED')"
 );
 
-/// Turns records into remembered keys under their hashes. Each changes in place, so that one of the two unique indexes
-/// refuses its key at every moment. The range from `$5` to `$6` keeps a plan from reading all of a large scope.
+// In the next two, `$1` has the key, its hash and the salted signature of each request. `$2` is the work, and `$3` the scope
+// of erased keys.
+
+/// The keys whose hashes are stored already. With a join, PostgreSQL would read all hashes while it has no statistics.
+const ERASED_BEFORE: Statement = sql!(
+    "SELECT g.value ->> 0, g.value ->> 1 FROM " elements " AS g
+     WHERE (SELECT o.state FROM leasehold_once AS o WHERE o.work = $2 AND o.scope = $3 AND o.key = g.value ->> 1) IS NOT NULL"
+);
+
+/// Turns records of the scope `$4` into remembered keys under their hashes. Each changes in place, so that a unique
+/// index refuses its key at every moment. The range from `$5` to `$6` keeps a plan from reading all of a large scope.
 const ERASE: Statement = sql!(
-    "UPDATE leasehold_once AS r
-     SET scope = $4, key = g.hash, lease = g.hash, signature = g.salted, request = '', answer = NULL,
+    "WITH g AS MATERIALIZED (SELECT value ->> 0 AS clear, value ->> 1 AS hash, value ->> 2 AS salted FROM " elements ")
+     UPDATE leasehold_once AS r
+     SET scope = $3, key = g.hash, lease = g.hash, signature = g.salted, request = '', answer = NULL,
          effect = CASE WHEN state = 'COMPLETED' OR effect IS NOT NULL THEN 'null' END,
          problem = NULL, refusal = NULL, step = NULL, token = 0, unknown_count = 0, created_at_ms = 0,
          due_at_ms = " never " + CASE WHEN due_at_ms % " never " < " now " THEN due_at_ms % " never " ELSE " now " END,
          expires_at_ms = " never " + CASE WHEN due_at_ms % " never " < " now " THEN due_at_ms % " never " ELSE " now " END
-     FROM (SELECT value ->> 0 AS clear, value ->> 1 AS hash, value ->> 2 AS salted FROM " elements ") AS g
-     WHERE r.work = $2 AND r.scope = $3 AND r.key BETWEEN $5 AND $6 AND r.key = g.clear AND state IN ('COMPLETED', 'FAILED')
+     FROM g WHERE r.work = $2 AND r.scope = $4 AND r.key BETWEEN $5 AND $6 AND r.key = g.clear AND state IN ('COMPLETED', 'FAILED')
      RETURNING token, " durable
 );
 
@@ -136,9 +140,12 @@ impl<D: OnceDb> Admin<D> {
         }
         let (Some([first, ..]), Some([last, ..])) = (batch.first(), batch.last()) else { return Ok(None) };
         let json = serde_json::to_string(&batch).map_err(|error| sqlx::Error::Encode(error.into()))?;
-        let mut values = vec![Value::from(json), work.into(), scope.into(), ERASED.into()];
-        self.store.fetch(&REMOVE_EARLIER_HASHES, values.clone()).await?;
-        values.extend([first.as_str().into(), last.as_str().into()]);
+        let mut values = vec![Value::from(json), work.into(), ERASED.into()];
+        for mut row in self.store.fetch(&ERASED_BEFORE, values.clone()).await? {
+            let both = vec![work.into(), scope.into(), row.text()?.into(), ERASED.into(), row.text()?.into()];
+            self.store.fetch(&REMOVE_EARLIER_HASH, both).await?;
+        }
+        values.extend([scope.into(), first.as_str().into(), last.as_str().into()]);
         Ok(Some(self.store.fetch(&ERASE, values).await?.len() as u64))
     }
 }

@@ -112,17 +112,17 @@ on_both_databases! {
 
     async fn keys_that_the_previous_release_has_run_again_are_erased_again(pool) {
         // More than one batch, and as 0.2.0 writes them.
-        let run = "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < 600)
+        let run = "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < $2)
             INSERT INTO leasehold_once
                 (work, scope, key, signature, state, lease, token, leased_until_ms, request, created_at_ms, due_at_ms, expires_at_ms, problem)
             SELECT 'payments', $1, 'o' || n, '', 'FAILED', 'id:' || n, 1, 0, '{}', 0, 0, 9000000000000, 'declined' FROM numbers";
         let (once, admin) = (once(&pool, Payments::at(&Bank::new(Mood::Charges))), Admin::new(pool.clone()));
-        let reason = async || once.run(alices("o600"), order("7", 100)).await.unwrap_err().to_string();
-        for _ in 0..2 {
-            sqlx::query(run).bind(ALICE).execute(&pool).await.unwrap();
+        let reason = async || once.run(alices("o3"), order("7", 100)).await.unwrap_err().to_string();
+        for count in [600_i64, 3] {
+            sqlx::query(run).bind(ALICE).bind(count).execute(&pool).await.unwrap();
             assert!(reason().await.contains("declined"));
             let removed = admin.remove_scope(ALICE).await.unwrap();
-            assert_eq!((removed.removed, removed.unfinished), (600, 0));
+            assert_eq!((removed.removed, removed.unfinished), (u64::try_from(count).unwrap(), 0));
             assert!(reason().await.contains("the reason has expired"));
         }
     }

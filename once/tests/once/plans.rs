@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use leasehold_once::admin::Admin;
 use leasehold_once::{Key, Leases, Once};
 use sqlx::{Connection as _, PgConnection, Pool, Postgres};
 
@@ -47,6 +48,34 @@ async fn a_request_searches_no_record_but_its_own() {
     };
     assert!(searched("leasehold_once_pkey").await > 0);
     assert_eq!(searched("leasehold_once_due").await, 0);
+}
+
+/// PostgreSQL has no statistics for the hashes while the first large scope is erased.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL: make test-once"]
+async fn an_erasure_reads_no_hash_of_another_key() {
+    let Some((_kept, pool)) = crate::databases::postgres().await else { return };
+    sqlx::query("ALTER TABLE leasehold_once SET (autovacuum_enabled = off)").execute(&pool).await.unwrap();
+    sqlx::query(sqlx::AssertSqlSafe(OLD.replace("'payments', ''", "'payments', 'sha256:erased'")))
+        .execute(&pool)
+        .await
+        .unwrap();
+    let once = Once::with_settings(
+        pool.clone(),
+        Leases::database(),
+        Payments::at(&Bank::new(Mood::Charges)),
+        patient(),
+    );
+    for id in ["7", "8"] {
+        once.run(Key::scoped("alice", id), order(id, 100)).await.unwrap();
+    }
+    assert_eq!(Admin::new(pool.clone()).remove_scope("alice").await.unwrap().removed, 2);
+
+    let mut connection = connection_alone(pool).await;
+    let read =
+        "SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = 'leasehold_once'";
+    let read: i64 = sqlx::query_scalar(read).fetch_one(&mut connection).await.unwrap();
+    assert!(read < 1_000, "{read}");
 }
 
 /// Delivered events are kept, so there may be millions.
