@@ -12,7 +12,7 @@ use loadgen_report::{write_percentiles, write_report};
 #[command(after_help = "\
 Examples:
   loadgen report results                  a new report.html for each run in this folder
-  loadgen report wrk2.hgrm --unit ms      a table of percentiles, and a chart in wrk2.hgrm.html
+  loadgen report mine.hgrm --unit ms      a table of percentiles, and a chart in mine.hgrm.html
 
 A log can hold several histograms, each with a tag. `loadgen compare` compares each with the baseline's \
 histogram of the same tag, and its rules check all tags unless you pass --tag. Each file counts as one run, \

@@ -47,16 +47,17 @@ impl FromStr for Hold {
     fn from_str(text: &str) -> Result<Self, String> {
         let or_law =
             |error| format!("{error}; or \"uniform:1ms-9ms\", or \"exp:5ms\" (exponential with that mean)");
-        match text.split_once(':') {
-            Some(("exp", mean)) => duration(mean).map(Self::Exponential),
-            Some(("uniform", range)) => {
-                let expected = "expected the shorter and the longer time, as in \"uniform:1ms-9ms\"";
-                let (least, most) = range.split_once('-').ok_or(expected)?;
-                let (least, most) = (duration(least)?, duration(most)?);
-                if least <= most { Ok(Self::Uniform(least, most)) } else { Err(expected.to_owned()) }
-            }
-            _ => duration(text).map(Self::Constant).map_err(or_law),
+        if let Some(mean) = text.strip_prefix("exp:") {
+            return duration(mean).map(Self::Exponential);
         }
+        let is_range = text.split_once('-').is_some_and(|(least, _)| !least.is_empty());
+        let Some(range) = text.strip_prefix("uniform:").or_else(|| is_range.then_some(text)) else {
+            return duration(text).map(Self::Constant).map_err(or_law);
+        };
+        let expected = "expected the shorter and the longer time, as in \"uniform:1ms-9ms\"";
+        let (least, most) = range.split_once('-').ok_or(expected)?;
+        let (least, most) = (duration(least.trim())?, duration(most.trim())?);
+        if least <= most { Ok(Self::Uniform(least, most)) } else { Err(expected.to_owned()) }
     }
 }
 

@@ -273,3 +273,15 @@ fn a_percentage_is_the_same_share_as_its_number() {
     };
     assert_eq!(with("33.3%", "\"10%\""), with("0.333", "0.1"));
 }
+
+#[test]
+fn a_range_of_times_is_uniform() {
+    let ms = std::time::Duration::from_millis;
+    let uniform = Hold::Uniform(ms(20), ms(80));
+    for text in ["uniform:20ms-80ms", "20ms-80ms", "20ms - 80ms"] {
+        assert_eq!(text.parse(), Ok(uniform), "{text}");
+    }
+    for text in ["80ms-20ms", "20-80ms", "20ms-", "-20ms"] {
+        assert!(text.parse::<Hold>().is_err(), "{text}");
+    }
+}

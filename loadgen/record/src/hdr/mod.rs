@@ -10,7 +10,8 @@
 //!   with commas or semicolons, and may have other text around it. loadgen refuses a row that it cannot read, and
 //!   names the line.
 //! * Most files do not state their unit, and loadgen does not guess it. `--unit us,ms` names one for each such
-//!   file, in order. A head such as vegeta's `Value(ms)` states it, and a `--unit` for that file must agree.
+//!   file, in order. A head such as vegeta's `Value(ms)` states it, and so does wrk2's heading. A `--unit` for such a
+//!   file must agree.
 //! * Tags stay apart, and each is compared with the same tag of the baseline. Rules judge every tag. A rule with a
 //!   fixed bound also judges a tag that the baseline lacks. `--tag` picks one tag; `--tag acquire,READ` compares
 //!   two tags with different names.

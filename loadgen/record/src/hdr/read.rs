@@ -105,7 +105,7 @@ pub(crate) struct Series {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Contents {
     pub(crate) stated: Stated,
-    /// The unit in the head of its first table, as vegeta writes it.
+    /// The unit in the head of its first table, as vegeta writes it, or that of wrk2's tables.
     pub(crate) head_unit: Option<TimeUnit>,
     /// Whether the file lists only some percentiles, as a `.hgrm` does.
     pub(crate) is_table: bool,
@@ -147,7 +147,15 @@ pub(crate) fn parse(text: &str) -> Result<Contents, ReadError> {
     if series.is_empty() {
         return Err(ReadError::NoHistogram);
     }
-    Ok(Contents { stated: stated(text), head_unit: head.and_then(|head| head.unit), is_table, series })
+    // wrk2 records microseconds, and its `print_hdr_latency` divides them by 1,000 for the table below this heading.
+    let is_of_wrk2 = |line: &str| line.trim_start().starts_with("Latency Distribution (HdrHistogram - ");
+    let of_wrk2 = || text.lines().any(is_of_wrk2).then_some(TimeUnit::Milliseconds);
+    Ok(Contents {
+        stated: stated(text),
+        head_unit: head.and_then(|head| head.unit.or_else(of_wrk2)),
+        is_table,
+        series,
+    })
 }
 
 fn stated(text: &str) -> Stated {

@@ -216,3 +216,17 @@ fn the_percentiles_that_wrk2_states_stand_between_the_rows_of_its_table() {
     );
     assert_eq!(steps(" 99.000%  900.00us"), rows, "it contradicts the table");
 }
+
+#[test]
+fn the_heading_of_wrk2_means_milliseconds() {
+    let unit = |heading: &str| {
+        parse(&format!("{heading}\nValue Percentile TotalCount\n9.0 1.0 7")).unwrap().head_unit
+    };
+    for kind in
+        ["Recorded Latency", "Uncorrected Latency (measured without taking delayed starts into account)"]
+    {
+        let heading = format!("  Latency Distribution (HdrHistogram - {kind})");
+        assert_eq!(unit(&heading), Some(TimeUnit::Milliseconds));
+    }
+    assert_eq!(unit("  Latency Distribution"), None);
+}

@@ -52,7 +52,7 @@ pub enum SkipReason {
     NotMatched,
     NoTime,
     NoName,
-    /// Their hold is -1, a dash or empty.
+    /// Their hold is -1, a dash, empty, or a word such as `n/a`.
     NoHold,
     /// A later version had another reason.
     #[serde(other)]

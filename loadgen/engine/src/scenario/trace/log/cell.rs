@@ -205,7 +205,12 @@ impl Spelling {
     pub(super) fn is_no_hold(cell: &str) -> bool {
         let negated =
             cell.strip_prefix('-').map(|rest| rest.trim_end_matches(char::is_alphabetic).trim_end());
-        matches!(cell, "" | "-") || negated.is_some_and(|digits| digits.replace(',', ".").parse() == Ok(1.0))
+        // Any other word rather means a wrong column.
+        let words =
+            ["n/a", "#n/a", "na", "nan", "null", "(null)", "none", "nil", "<nil>", "undefined", r"\N"];
+        cell.trim_matches('-').is_empty()
+            || words.iter().any(|word| cell.eq_ignore_ascii_case(word))
+            || negated.is_some_and(|digits| digits.replace(',', ".").parse() == Ok(1.0))
     }
 
     fn date(&mut self, text: &str) -> Result<Date, Complaint> {

@@ -1,6 +1,6 @@
 //! Reads the user's log.
 //!
-//! - `source`: its text. `dialect`, `objects`, `logfmt`, `pattern`: its records. `cell`: its times and lengths.
+//! - `source`: its text. `dialect`, `objects`, `logfmt`, `ltsv`, `pattern`: its records. `cell`: its times and lengths.
 //! - `column`, `layout`: where it has what. `sample`, `well_known`: find that out.
 //! - `advice`: tells the user what would help. `misreads`, `span`: warn of wrong cells, and of wrong times.
 //! - `window`: the part to replay.
@@ -11,6 +11,7 @@ mod column;
 mod dialect;
 mod layout;
 mod logfmt;
+mod ltsv;
 mod misreads;
 mod objects;
 mod pattern;

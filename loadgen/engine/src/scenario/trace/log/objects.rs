@@ -1,4 +1,4 @@
-//! Reads a log whose rows have named fields: JSON, or `key=value` pairs.
+//! Reads a log whose rows have named fields: JSON, `key=value` pairs, or LTSV.
 
 use std::collections::HashSet;
 use std::io::{self, BufRead, Read as _};
@@ -6,8 +6,8 @@ use std::io::{self, BufRead, Read as _};
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 
-use super::logfmt;
 use super::source::decoded;
+use super::{logfmt, ltsv};
 
 /// A parsed object takes many times the memory of its text.
 pub(super) const OBJECT_BYTES_MAX: u64 = 1 << 20;
@@ -27,6 +27,7 @@ pub(super) enum Syntax {
     /// An array of objects, or objects of several lines, as `jq` prints them.
     JsonDocument,
     Logfmt,
+    Ltsv,
 }
 
 impl Syntax {
@@ -36,12 +37,14 @@ impl Syntax {
         let breaks_line = |text: &[u8]| {
             text.iter().take_while(|byte| byte.is_ascii_whitespace()).any(|byte| *byte == line_end)
         };
+        let are_most = |is_it: fn(&str) -> bool| {
+            lines().filter(|line| is_it(&decoded(line))).count() * 2 > lines().count()
+        };
         match sample.trim_ascii_start() {
             [b'[', rest @ ..] if rest.trim_ascii_start().starts_with(b"{") => Self::JsonDocument,
             [b'{', rest @ ..] if breaks_line(rest) => Self::JsonDocument,
-            _ if lines().filter(|line| logfmt::is_logfmt(&decoded(line))).count() * 2 > lines().count() => {
-                Self::Logfmt
-            }
+            _ if are_most(ltsv::is_ltsv) => Self::Ltsv,
+            _ if are_most(logfmt::is_logfmt) => Self::Logfmt,
             _ => Self::JsonLines,
         }
     }
@@ -107,8 +110,10 @@ impl<R: BufRead> Objects<R> {
         if self.bytes.len() as u64 > OBJECT_BYTES_MAX {
             return Err(TOO_LONG);
         }
-        if self.syntax == Syntax::Logfmt {
-            return Ok(Some(logfmt::parse(&decoded(&self.bytes))));
+        match self.syntax {
+            Syntax::Logfmt => return Ok(Some(logfmt::parse(&decoded(&self.bytes)))),
+            Syntax::Ltsv => return Ok(Some(ltsv::parse(&decoded(&self.bytes)))),
+            Syntax::JsonLines | Syntax::JsonDocument => {}
         }
         // Compose, kubectl and syslog put their own words before the object.
         let Some(start) = self.bytes.iter().position(|byte| *byte == b'{') else { return Ok(None) };

@@ -25,9 +25,20 @@ const FIELDS: [[&[&str]; 2]; 3] = [
             "urlpath",
             "httprequestrequesturl",
         ],
-        &["datatagsname", "request"],
+        &["datatagsname", "request", "req"],
     ],
-    [&[], &["requesttime", "responsetime", "eventduration", "httprequestlatency", "latency"]],
+    [
+        &[],
+        &[
+            "requesttime",
+            "responsetime",
+            "eventduration",
+            "httprequestlatency",
+            "latency",
+            "reqtime",
+            "apptime",
+        ],
+    ],
 ];
 /// If no field has such a title, one with such an end will do, as Cloudflare's `ClientRequestURI`.
 const ENDS: [&[&str]; 3] = [
@@ -36,9 +47,9 @@ const ENDS: [&[&str]; 3] = [
     &[],
 ];
 /// A name in a field with one of these words is a request's target.
-const OF_TARGETS: [&str; 4] = ["uri", "url", "path", "request"];
+const OF_TARGETS: [&str; 4] = ["uri", "url", "path", "req"];
 /// The field of a hold, a field that tells who wrote it, and that service's unit in nanoseconds.
-const UNITS_NS: [(&str, &str, f64); 6] = [
+const UNITS_NS: [(&str, &str, f64); 8] = [
     // Caddy
     ("duration", "request.uri", 1e9),
     // Traefik
@@ -47,6 +58,9 @@ const UNITS_NS: [(&str, &str, f64); 6] = [
     ("duration", "response_flags", 1e6),
     // nginx
     ("request_time", "request_time", 1e9),
+    // nginx with the usual labels of LTSV
+    ("reqtime", "reqtime", 1e9),
+    ("apptime", "apptime", 1e9),
     // pino-http
     ("responseTime", "req.url", 1e6),
     // Elastic Common Schema

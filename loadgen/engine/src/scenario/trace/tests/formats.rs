@@ -84,7 +84,7 @@ fn an_error_names_its_line_and_nothing_is_guessed() {
         ("time_s,name,hold_ms\n0,a,2,5\n", ":2: the row has more cells"),
         ("time_s,name,hold_ms\n0,,2\n", ":2: the name is missing"),
         ("time_s,name,hold_ms\n0,a,-2\n", "is negative"),
-        ("time_s,name,hold_ms\n0,a,NaN\n", "is no length"),
+        ("time_s,name,hold_ms\n0,a,inf\n", "is no length"),
         ("time_s;name;hold_ms\n0;a;1.200\n", "separator of thousands"),
         ("time,name,hold_ms\n1/2/2026 9:00:00,a,1\n2/2/2026 8:00:00,a,1\n", "the day or with the month"),
         ("time,name,hold_ms\n2026-12-30 14:05,a,1\n", "has no seconds"),

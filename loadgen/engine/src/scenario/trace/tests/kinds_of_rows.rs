@@ -114,11 +114,12 @@ fn monitor_has_commands_in_any_letter_case_from_any_kind_of_client() {
 
 #[test]
 fn a_row_without_a_hold_is_skipped_unless_all_rows_get_one() {
-    let text = "time_s,name,hold_ms\n0,a,-1\n1,b,-1.000\n2,c,-\n3,d,\n4,e,-1ms\n5,f,1\n";
+    let text = "time_s,name,hold_ms\n0,a,-1\n1,b,-1.000\n2,c,-\n3,d,\n4,e,-1ms\n4,g,n/a\n4,h,NULL\n5,f,1\n";
     assert_eq!(replayed(text, "").unwrap(), ["0 f 1.0"]);
     let skipped = read(text, "").unwrap().replay.skipped;
-    assert_eq!((skipped[0].reason, skipped[0].lines, skipped[0].first_line), (SkipReason::NoHold, 5, 2));
-    assert_eq!(names(text, "").len(), 6);
+    assert_eq!((skipped[0].reason, skipped[0].lines, skipped[0].first_line), (SkipReason::NoHold, 7, 2));
+    assert_eq!(names(text, "").len(), 8);
+    assert!(read("time_s,name,hold_ms\n0,a,GET\n5,f,1\n", "").is_err(), "that is a wrong column");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Logs whose rows have named fields: JSON, and `key=value` pairs.
+//! Logs whose rows have named fields: JSON, `key=value` pairs, and LTSV.
 
 use loadgen_record::SkipReason;
 
@@ -144,4 +144,20 @@ fn the_metrics_of_k6_are_told_apart() {
     assert!(preview(&text, "hold = '0s'").contains("--where metric=http_req_duration selects one"));
     let keys = "where = 'metric=http_req_duration', columns = 'name=data.tags.name:path,hold=data.value:ms'";
     assert_eq!(replayed(&text, keys).unwrap(), TWO_ROWS);
+}
+
+#[test]
+fn ltsv_is_read_by_its_labels() {
+    let line = |second: u32, path: &str, took: &str| {
+        format!(
+            "time:[07/Jan/2027:14:00:0{second} +0900]\thost:::1\treq:POST {path} HTTP/1.1\tua:a b=c\treqtime:{took}\tapptime:0.010\r\n"
+        )
+    };
+    let log = line(0, "/pay?id=7", "0.020") + &line(1, "/gone", "-") + &line(2, "/cart", "0.500");
+    assert_eq!(replayed(&log, "times = 'written'").unwrap(), ["0 /pay 20.0", "2000 /cart 500.0"]);
+    let named = "times = 'written', columns = 'name=host,hold=apptime:s'";
+    assert_eq!(replayed(&log, named).unwrap(), ["0 ::1 10.0", "1000 ::1 10.0", "2000 ::1 10.0"]);
+    let table = "09:00:00.5\tuser:7\n09:00:01.5\tuser:8\n";
+    let by_number = replayed(table, "hold = '1ms', columns = 'time=1,name=2'");
+    assert_eq!(by_number.unwrap(), ["0 user:7 0.0", "1000 user:8 0.0"]);
 }
