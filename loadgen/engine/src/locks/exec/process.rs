@@ -40,6 +40,8 @@ pub(super) struct AdapterProcess {
     passwords: Vec<String>,
     ticks: Interval,
     silence: Duration,
+    /// How long an answer that looks complete has lacked its line end.
+    unended: Duration,
     /// Whether the program has exited, or has closed its output.
     has_ended: bool,
 }
@@ -63,6 +65,7 @@ impl AdapterProcess {
             passwords,
             ticks,
             silence: Duration::ZERO,
+            unended: Duration::ZERO,
             has_ended: false,
         })
     }
@@ -80,7 +83,7 @@ impl AdapterProcess {
             match take_line(&mut self.printed)? {
                 Some(line) if line.trim_ascii().is_empty() => continue,
                 Some(line) => {
-                    self.silence = Duration::ZERO;
+                    (self.silence, self.unended) = (Duration::ZERO, Duration::ZERO);
                     return Answer::parse(&line);
                 }
                 None => self.printed.reserve(READ_BYTES),
@@ -110,8 +113,10 @@ impl AdapterProcess {
         }
         self.has_ended = matches!(self.child.try_wait(), Ok(Some(_)));
         self.silence = owed_within.map_or(Duration::ZERO, |_| self.silence + TICK);
+        let looks_complete = self.printed.trim_ascii_end().ends_with(b"}");
+        self.unended = if looks_complete { self.unended + TICK } else { Duration::ZERO };
         match owed_within {
-            Some(_) if self.silence > LINE_END_WITHIN && self.printed.trim_ascii_end().ends_with(b"}") => {
+            Some(_) if self.unended > LINE_END_WITHIN => {
                 let answer = String::from_utf8_lossy(&self.printed);
                 Err(format!("printed an answer without a line end; end each with \\n: {answer}"))
             }
@@ -191,4 +196,21 @@ async fn write(pipe: &mut Option<Sender>, bytes: &[u8]) -> Option<io::Result<usi
 async fn read(pipe: &mut Option<Receiver>, bytes: &mut Vec<u8>) -> Option<io::Result<usize>> {
     bytes.reserve(READ_BYTES);
     Some(pipe.as_mut()?.read_buf(bytes).await)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_end_of_a_line_may_be_late_also_after_a_long_hold() {
+        let mut process = AdapterProcess::start(Command::new("cat"), Vec::new()).unwrap();
+        let wait = |process: &mut AdapterProcess, time: Duration| {
+            (0..time.as_millis() / TICK.as_millis()).try_for_each(|_| process.tick(Some(LINE_END_WITHIN * 9)))
+        };
+        assert_eq!(wait(&mut process, LINE_END_WITHIN * 2), Ok(()));
+        process.printed.extend(b"{}");
+        assert_eq!(wait(&mut process, LINE_END_WITHIN), Ok(()));
+        assert!(wait(&mut process, TICK).unwrap_err().contains("without a line end"));
+    }
 }

@@ -168,13 +168,25 @@ fn in_order(
 /// Takes the first line from what a program has printed. `None` if it is not complete yet.
 pub(crate) fn take_line(printed: &mut Vec<u8>) -> Result<Option<Vec<u8>>, String> {
     match printed.iter().take(LINE_BYTES_MAX + 1).position(|&byte| byte == b'\n') {
-        Some(end) => Ok(Some(printed.drain(..=end).collect())),
+        Some(end) => {
+            let length = first_of_joined(&printed[..end]).unwrap_or(end + 1);
+            Ok(Some(printed.drain(..length).collect()))
+        }
         None if printed.len() <= LINE_BYTES_MAX => Ok(None),
         None => Err(format!(
             "printed a line of more than {LINE_BYTES_MAX} bytes: {}",
             String::from_utf8_lossy(printed)
         )),
     }
+}
+
+/// The length of the first answer in a line that has several. If threads write each answer and its line end apart, the
+/// answer of one can come between those of another.
+fn first_of_joined(line: &[u8]) -> Option<usize> {
+    line.windows(2).find(|pair| pair == b"}{")?;
+    let mut values = serde_json::Deserializer::from_slice(line).into_iter::<serde::de::IgnoredAny>();
+    values.next()?.ok()?;
+    Some(values.byte_offset()).filter(|length| line.get(*length) == Some(&b'{'))
 }
 
 /// The most characters of a program's text that are shown in one line.
@@ -238,6 +250,13 @@ mod tests {
         assert_eq!(take_line(&mut printed), Ok(None));
         printed.resize(LINE_BYTES_MAX + 1, b'b');
         assert!(take_line(&mut printed).is_err());
+    }
+
+    #[test]
+    fn answers_of_two_threads_may_come_before_their_line_ends() {
+        let mut printed = b"{\"a\":\"}{\"}{\"b\":1}\n\n".to_vec();
+        let lines: Vec<_> = std::iter::from_fn(|| take_line(&mut printed).unwrap()).collect();
+        assert_eq!(lines, [&b"{\"a\":\"}{\"}"[..], b"{\"b\":1}\n", b"\n"]);
     }
 
     #[test]
