@@ -61,8 +61,8 @@ The search overloads the servers on purpose, so give --endpoints only spare ones
 error.
 
 'Sustains N' means that the rate N passed, and a rate at most 5 % higher failed. 'At least N' means that N \
-passed, and the search could not find the limit so precisely. With --locks, the result is the rate at which \
-half of the runs pass. capacity.svg draws p99 against the rate.
+passed, and the search could not find the limit so precisely. A rate passes if two of three runs at it \
+pass. capacity.svg draws p99 against the rate.
 
 ", exit_status!()))]
 pub(crate) struct CapacityArgs {

@@ -168,7 +168,15 @@ fn by_turns(limit_per_s: impl Fn(usize, usize) -> f64) -> (String, bool) {
         next = Turns::of(&runs, 2).next_turn();
     }
     assert!(!Sweep::new(Axis::Rate, &runs).svg().contains("points are missing"));
-    (Turns::of(&runs, 2).text(Layout::File), Turns::of(&runs, 2).has_answer())
+    let text = Turns::of(&runs, 2).text(Layout::File);
+    if let Some(named) =
+        text.split_once("leasehold sustains ").and_then(|(_, rest)| rest.split_once(" a second"))
+    {
+        let rate: f64 = named.0.replace(',', "").parse().unwrap();
+        let at_it = runs.iter().rev().filter(|run| run.lock == "quorum" && run.parameters.rate_per_s == rate);
+        assert!(at_it.take(3).filter(|run| Outcome::of(run) == Outcome::Passed).count() >= 2, "{text}");
+    }
+    (text, Turns::of(&runs, 2).has_answer())
 }
 
 #[test]
@@ -185,7 +193,17 @@ fn locks_that_take_turns_keep_their_ratio_on_a_host_that_drifts_or_stalls() {
 #[test]
 fn turns_end_even_if_a_lock_passes_no_rate_or_every_rate() {
     let (text, has_answer) = by_turns(|lock, _| [0.0, 900.0][lock]);
-    assert!(has_answer && text.contains("leasehold sustains none") && text.contains("a second ("), "{text}");
+    assert!(
+        has_answer && text.contains("leasehold sustains none") && text.contains("DEL sustains 8"),
+        "{text}"
+    );
     let (text, has_answer) = by_turns(|lock, _| [f64::INFINITY, 900.0][lock]);
     assert!(!has_answer && text.contains("leasehold is undecided"), "{text}");
+}
+
+#[test]
+fn a_search_that_is_still_falling_names_no_rate() {
+    // The host slows down almost as fast as the search falls, so no rate passes twice.
+    let (text, has_answer) = by_turns(|lock, run| [9_000.0 * 0.97_f64.powf(run as f64), 900.0][lock]);
+    assert!(!has_answer && text.contains("leasehold is undecided: the search found no rate"), "{text}");
 }

@@ -1,17 +1,16 @@
-//! Finds the rate at which half of a lock's runs meet the bound, for several locks by turns.
+//! Finds the highest rate at which two of three runs meet the bound, for several locks by turns.
 //!
 //! A search that narrows an interval keeps what its first runs said, so a host whose speed drifts would distort the
-//! ratios. Here, a lock's rate rises after a run that passes, and falls after any other. The result is its median rate
+//! ratios. Here, a lock's rate rises after a run that passes, and falls after any other. The result is among its rates
 //! in the last turns, which are the same for all locks.
 
 use loadgen_record::text::{DOUBT, Layout, MAY_BE_OFF, UNDECIDED, percent};
 use loadgen_record::{Exit, Run, disturbances, title};
-use loadgen_report::comparison::median;
 use loadgen_report::table::Table;
 use loadgen_report::{debug_build, percentile_cell};
 
 use super::answer::{rate, result};
-use super::search::{LOWEST_SHARE, Outcome, rounded};
+use super::search::{AGREEING, LOWEST_SHARE, Outcome, rounded};
 
 /// The factor between two rates, by how often the direction has changed. With the last, a lock has settled.
 const STEPS: [f64; 4] = [2.0, 1.4, 1.2, 1.08];
@@ -19,6 +18,8 @@ const STEPS: [f64; 4] = [2.0, 1.4, 1.2, 1.08];
 const IN_A_ROW_MAX: usize = 5;
 const TURNS_COUNTED: usize = 7;
 const TURNS_MAX: usize = 40;
+/// Rates that differ by less than this share differ only by rounding.
+const ROUNDING: f64 = 0.02;
 
 /// The search for one lock.
 struct Staircase<'a> {
@@ -48,10 +49,12 @@ impl<'a> Staircase<'a> {
     fn next_rate(&self) -> Option<f64> {
         let (first, last) = (self.runs.first()?, self.runs.last()?);
         let (rate_per_s, step) = (last.parameters.rate_per_s, STEPS[self.step]);
-        if has_passed(last) {
-            return Some(rounded(rate_per_s * step));
-        }
-        (rate_per_s > rounded(first.parameters.rate_per_s * LOWEST_SHARE)).then(|| rounded(rate_per_s / step))
+        let is_lowest = rate_per_s <= rounded(first.parameters.rate_per_s * LOWEST_SHARE);
+        let next_per_s = if has_passed(last) { rate_per_s * step } else { rate_per_s / step };
+        // A step up and a step down must lead to the same rate, or no rate would get three runs.
+        let mut tried = self.runs.iter().rev().map(|run| run.parameters.rate_per_s);
+        let again = tried.find(|tried_per_s| (tried_per_s / next_per_s - 1.0).abs() < ROUNDING);
+        (has_passed(last) || !is_lowest).then(|| again.unwrap_or_else(|| rounded(next_per_s)))
     }
 
     /// Empty until it has settled for long enough.
@@ -59,8 +62,15 @@ impl<'a> Staircase<'a> {
         if self.settled_runs < TURNS_COUNTED { &[] } else { &self.runs[self.runs.len() - TURNS_COUNTED..] }
     }
 
+    /// The highest counted rate at which two of the last three runs passed, unless the search has fallen below it.
     fn capacity_per_s(&self) -> Option<f64> {
-        median(&self.counted().iter().map(|run| run.parameters.rate_per_s).collect::<Vec<_>>())
+        let next_per_s = self.next_rate()?;
+        let is_sustained = |per_s: &f64| {
+            let latest = self.runs.iter().rev().filter(|run| run.parameters.rate_per_s == *per_s);
+            *per_s <= next_per_s
+                && latest.take(AGREEING + 1).filter(|run| has_passed(run)).count() >= AGREEING
+        };
+        self.counted().iter().map(|run| run.parameters.rate_per_s).filter(is_sustained).reduce(f64::max)
     }
 
     fn sustains_none(&self) -> bool {
@@ -74,21 +84,17 @@ impl<'a> Staircase<'a> {
             None if self.sustains_none() => {
                 format!("{lock} sustains none of these rates. Try a lower --rate.")
             }
-            None => format!("{lock} is {UNDECIDED}: its rate had not settled when the search ended."),
+            None => {
+                format!("{lock} is {UNDECIDED}: the search found no rate at which two of three runs passed.")
+            }
             Some(per_s) => {
-                let rates = || self.counted().iter().map(|run| run.parameters.rate_per_s);
-                let [least, most] = [f64::min, f64::max].map(|end| rate(rates().fold(per_s, end)));
                 let is_marked =
                     self.counted().iter().any(|run| run.may_be_off_at(0.99) || run.is_undecided());
                 let mark = String::from_iter(is_marked.then_some(DOUBT));
                 let ratio = first.capacity_per_s().filter(|_| lock != other);
                 let ratio =
                     ratio.map(|of_first| format!(", {:.2} times as many as {other}", per_s / of_first));
-                format!(
-                    "{lock} sustains {}{mark} a second ({least} to {most}){}.",
-                    rate(per_s),
-                    ratio.unwrap_or_default()
-                )
+                format!("{lock} sustains {}{mark} a second{}.", rate(per_s), ratio.unwrap_or_default())
             }
         }
     }
@@ -145,7 +151,7 @@ impl<'a> Turns<'a> {
             .map(|because| format!("Warning: {because}. A rate with {DOUBT} {MAY_BE_OFF}."));
         let bound_ms = self.runs[0].bounds.max_p99_us.unwrap_or_default() / 1e3;
         let method = format!(
-            "With p99 up to {bound_ms} ms in half of the runs, by the median of the last {TURNS_COUNTED} turns:"
+            "With p99 up to {bound_ms} ms in two of three runs, among the rates of the last {TURNS_COUNTED} turns:"
         );
         let answers = self.locks.iter().map(|lock| lock.answer(&self.locks[0]));
         let remarks = warning.into_iter().chain(debug_build(&self.runs[0])).chain([method]).chain(answers);
