@@ -111,6 +111,13 @@ impl Spelling {
     }
 
     pub(super) fn hold(&self, cell: &str, unit_ns: Option<f64>) -> Result<Duration, Complaint> {
+        // If nginx has tried several servers for a request, it logs the time of each.
+        let tries = || cell.split(", ").flat_map(|group| group.split(" : "));
+        if tries().nth(1).is_some() {
+            return tries()
+                .filter(|one| !Self::is_no_hold(one))
+                .try_fold(Duration::ZERO, |sum, one| Ok(sum.saturating_add(self.hold(one, unit_ns)?)));
+        }
         let Some(number) = self.number(cell)? else {
             return duration(cell).map_err(|_| NO_LENGTH);
         };

@@ -4,7 +4,7 @@ use serde_json::{Map, Value};
 
 /// Whether the line has several fields, and each has a label.
 pub(super) fn is_ltsv(line: &str) -> bool {
-    let fields = || line.trim().split('\t');
+    let fields = || line.trim().split('\t').filter(|field| !field.is_empty());
     fields().count() >= 2 && fields().all(|field| labelled(field).is_some())
 }
 

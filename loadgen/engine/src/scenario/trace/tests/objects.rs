@@ -150,7 +150,7 @@ fn the_metrics_of_k6_are_told_apart() {
 fn ltsv_is_read_by_its_labels() {
     let line = |second: u32, path: &str, took: &str| {
         format!(
-            "time:[07/Jan/2027:14:00:0{second} +0900]\thost:::1\treq:POST {path} HTTP/1.1\tua:a b=c\treqtime:{took}\tapptime:0.010\r\n"
+            "time:[07/Jan/2027:14:00:0{second} +0900]\thost:::1\treq:POST {path} HTTP/1.1\t\tua:a b=c\treqtime:{took}\tapptime:0.004, - : 0.006\r\n"
         )
     };
     let log = line(0, "/pay?id=7", "0.020") + &line(1, "/gone", "-") + &line(2, "/cart", "0.500");
