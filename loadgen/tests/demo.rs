@@ -29,104 +29,78 @@ fn row(table: &str, name: &str) -> [String; 2] {
     cells.collect::<Vec<_>>().try_into().unwrap_or_else(|_| panic!("not two locks in {table}"))
 }
 
-#[test]
-#[ignore = "trial: make trials"]
-fn each_act_shows_its_reason_and_one_screen_has_gains_and_prices() {
-    let results = tempfile::tempdir().unwrap();
-    let stdout = loadgen("demo --quiet --duration 10s --out", results.path());
-    let (said, path) = stdout.rsplit_once('\n').unwrap();
-    assert!(said.lines().all(|line| line.chars().count() <= 80) && !said.contains("DEL"), "{stdout}");
-    let (crash, rest) = said.split_once("2. A holder pauses").unwrap();
-    let (pauses, rest) = rest.split_once("3. A name is busy").unwrap();
-    let (busy, end) = rest.split_once("| one run of each lock").unwrap();
-
-    let [plain, ours] = row(crash, "double acquisitions");
-    assert!(plain.parse::<u32>().unwrap() > 0 && ours == "0", "{stdout}");
-    let [plain, ours] =
-        row(end, "requests granted").map(|cell| cell.trim_end_matches(" %").parse::<f64>().unwrap());
-    assert!(
-        (55.0..80.0).contains(&plain) && ours >= 99.0,
-        "the server is down for 30 % of the time: {stdout}"
-    );
-
-    let [plain, ours] = row(pauses, "payments booked twice");
-    assert!(plain.parse::<u32>().unwrap() > 0, "{stdout}");
-    assert_eq!(ours, "0 (token check)");
-    assert_eq!(row(pauses, "double acquisitions"), ["0", "0"], "the paused holder's lease has expired");
-    assert_eq!(row(pauses, "what that cost"), [cost(&plain), "0.00".to_owned()]);
-
-    for cell in row(busy, "met a holder") {
-        assert!(cell.ends_with(" %") && cell != "0 %", "somebody waits with either lock: {stdout}");
-    }
-    let [plain, ours] = row(busy, "retries per grant").map(|cell| cell.parse::<f64>().unwrap());
-    assert!(plain > ours, "polling asks more often than a queue: {stdout}");
-    assert_ne!(row(busy, "p99 of an acquisition"), ["-", "-"]);
-
-    let (gains, prices) = end.split_once("What you pay").unwrap();
-    assert_eq!(row(gains, "double acquisitions"), row(crash, "double acquisitions"));
-    assert_eq!(row(gains, "payments booked twice"), row(pauses, "payments booked twice"));
-    assert_eq!(row(prices, "servers to run"), ["1", "3"]);
-    assert!(end.lines().count() < 23, "the path and the prompt need two more: {end}");
-
-    let folders: Vec<_> = fs::read_dir(results.path()).unwrap().map(|entry| entry.unwrap().path()).collect();
-    let [folder] = &folders[..] else { panic!("one folder, and nothing left beside it: {folders:?}") };
-    assert!(path.ends_with(&folder.join("demo.html").display().to_string()), "{stdout}");
-    check_page(&fs::read_to_string(folder.join("demo.html")).unwrap());
-    // The folder stands for the pauses, even if the demo was interrupted before it wrote its page.
-    assert!(loadgen("compare", folder).contains("stale writes accepted"));
-    fs::remove_file(folder.join("demo.html")).unwrap();
-    assert!(loadgen("compare", folder).contains("| 1 run each"));
-    assert!(loadgen("compare", &folder.join("server-crash")).contains("plain Redis was NOT safe"));
+/// The part of the table below this heading.
+fn section<'a>(table: &'a str, heading: &str) -> &'a str {
+    let rest = table.split_once(heading).unwrap_or_else(|| panic!("no {heading} in {table}")).1;
+    let is_heading = |(at, _): &(usize, &str)| rest[at + 3..].starts_with(char::is_uppercase);
+    rest.match_indices("\n| ").find(is_heading).map_or(rest, |(at, _)| &rest[..at])
 }
 
+/// Each act is short, so a trace stands for any load. Its holds outlast a restart on a busy machine too.
 #[test]
 #[ignore = "trial: make trials"]
-fn a_trace_is_played_in_three_acts_and_the_table_says_what_it_cannot_show() {
+fn aimed_faults_answer_for_a_short_trace_and_the_page_opens_with_that_answer() {
     let here = tempfile::tempdir().unwrap();
-    let (log, results) = (here.path().join("log.csv"), here.path().join("results"));
-    let rows = (0..200).map(|row| format!("{},name-{},5\n", row * 20, row % 7));
+    let (log, results) = (here.path().join("<b>log.csv"), here.path().join("results"));
+    let rows =
+        (0..40).map(|row| format!("{},name-{},{}\n", row * 25, row % 20, [900, 5][usize::from(row >= 2)]));
     fs::write(&log, "time_ms,name,hold_ms\n".to_owned() + &rows.collect::<String>()).unwrap();
-    let stdout =
-        loadgen(&format!("demo --quiet --nodes 4 --ttl 1s --trace {} --out", log.display()), &results);
-    let (said, page) = stdout.rsplit_once('\n').unwrap();
-    assert!(said.lines().all(|line| line.chars().count() <= 80), "{stdout}");
-    let (gains, unknown) =
-        said.split_once("\nload: ").unwrap().1.split_once("What this load cannot show").unwrap();
-    let [plain, ours] = row(gains, "server lost: requests granted")
-        .map(|cell| cell.trim_end_matches(" %").parse::<f64>().unwrap());
-    assert!(plain < 80.0 && ours > plain, "{stdout}");
-    assert_eq!(row(unknown, "double acquisitions"), ["not shown"; 2]);
-    assert_eq!(row(unknown, "p99"), ["too few"; 2]);
-    let (folder, page) = (Path::new(page).parent().unwrap(), fs::read_to_string(page).unwrap());
-    assert!(page.contains("cannot show a double acquisition") && !page.contains("name-3"));
-    for act in ["server-crash", ".", "calm"] {
-        assert!(loadgen("compare", &folder.join(act)).contains("| 1 run each"), "{act}");
+    let stdout = loadgen(
+        &format!("demo --quiet --nodes 8 --ttl 2s --wait 3s --trace {} --out", log.display()),
+        &results,
+    );
+    let folders: Vec<_> = fs::read_dir(&results).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let [folder] = &folders[..] else { panic!("one folder, and nothing left beside it: {folders:?}") };
+    let (said, answer) = stdout.split_once(&format!("{}\n\n", folder.join("demo.html").display())).unwrap();
+    assert!(said.lines().chain(answer.lines()).all(|line| line.chars().count() <= 80), "{stdout}");
+    assert!(said.split_once("1. A server").unwrap().0.contains("minutes"), "{stdout}");
+    let openings: Vec<_> = answer
+        .lines()
+        .filter(|line| !line.starts_with(' '))
+        .map(|line| line.split(':').next().unwrap())
+        .collect();
+    assert_eq!(openings, ["What you gain", "What you pay", "What you must do"], "{stdout}");
+
+    let gains = section(said, "What you gain");
+    let [plain, ours] = row(gains, "holder pauses");
+    assert!(plain.parse::<u32>().unwrap() > 0 && ours.starts_with("0 (token"), "{stdout}");
+    assert!(row(gains, "server stays down")[0].starts_with("no grants"), "{stdout}");
+    assert_eq!(row(section(said, "What you pay"), "servers to run"), ["1", "3"]);
+    assert_eq!(row(section(said, "Could not tell"), "p99"), ["-", "-"], "the trace has 40 rows");
+
+    let page = fs::read_to_string(folder.join("demo.html")).unwrap();
+    check_page(&page, answer);
+    assert!(!page.contains("name-3") && !page.contains("<b>log") && page.contains("&lt;b&gt;log"));
+    // The folder stands for the paused holders, even if the demo was interrupted before it wrote its page.
+    fs::remove_file(folder.join("demo.html")).unwrap();
+    assert!(loadgen("compare", folder).contains("stale writes accepted"));
+    for (act, words) in [
+        ("server-crash", "The faults were aimed at leases of the load"),
+        ("patch-night", "With plain Redis, grants paused for"),
+        ("paused-waiter", "With leasehold, grants paused for"),
+        ("calm", "| 5 runs each"),
+    ] {
+        let comparison = loadgen("compare", &folder.join(act));
+        assert!(comparison.contains(words), "{comparison}");
     }
 }
 
-/// The page begins with the last table, and each act has one chart in which the locks differ.
-fn check_page(page: &str) {
-    assert!(
-        page.split_once("<h2>").unwrap().0.contains("What you pay")
-            && page.contains("p99 of a perfect queue")
-    );
-    assert!(!page.contains("INVALID") && !page.contains(r#"class="banner""#), "on any machine");
+/// The page begins with the terminal's answer, and each chart has a line for both locks.
+fn check_page(page: &str, answer: &str) {
+    let top = page.split_once("<table>").unwrap().0.replace("&#39;", "'");
+    let answer = answer.replace("\n  ", " ");
+    assert!(answer.lines().all(|sentence| top.contains(sentence)), "{answer}");
+    assert!(["load", "machine", "network"].iter().all(|name| top.contains(&format!("<dt>{name}</dt>"))));
+    assert!(page.contains("were aimed") && page.contains("no grants (server down), plain Redis"));
+    assert!(!page.contains(r#"class="banner""#), "on any machine");
     let data = page.split_once(r#"type="application/json">"#).unwrap().1.split_once("</script>").unwrap().0;
     let charts: BTreeMap<String, Value> = serde_json::from_str(data).unwrap();
     assert_eq!((charts.len(), page.matches(r#"<div class="chart""#).count()), (3, 3));
     for chart in charts.values() {
-        let [plain, ours] = [0, 1].map(|at| &chart["series"][at]);
-        let is_of = |line: &Value, lock| line["name"].as_str().unwrap().starts_with(lock);
+        let names = || chart["series"].as_array().unwrap().iter().map(|line| line["name"].as_str().unwrap());
         assert!(
-            is_of(plain, "plain Redis") && is_of(ours, "leasehold") && plain["values"] != ours["values"],
+            ["plain Redis", "leasehold"].iter().all(|lock| names().any(|name| name.contains(lock))),
             "{chart}"
         );
     }
-}
-
-/// The cost at 50.00 for each payment.
-fn cost(payments: &str) -> String {
-    let whole = payments.parse::<u32>().unwrap() * 50;
-    let thousands = whole / 1_000;
-    if thousands > 0 { format!("{thousands},{:03}.00", whole % 1_000) } else { format!("{whole}.00") }
 }

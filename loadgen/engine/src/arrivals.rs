@@ -3,6 +3,7 @@
 //!
 //! This uses `libm`, because the last bit of a logarithm may differ between systems.
 
+use std::iter::Peekable;
 use std::time::Duration;
 
 use loadgen_record::Skew;
@@ -11,7 +12,7 @@ use rand::distr::weighted::WeightedIndex;
 use rand::distr::{Distribution, Uniform};
 use rand::rngs::ChaCha8Rng;
 
-use crate::plan::Plan;
+use crate::plan::{Arrival, Plan};
 use crate::scenario::{self, Arrivals, Hold, Rows, Stretch};
 use crate::system::clock::duration_ns;
 
@@ -32,18 +33,14 @@ pub(crate) fn generator(seed: u64, stream: Stream) -> ChaCha8Rng {
     scenario::generator(seed, stream as u64)
 }
 
-/// A future acquisition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Arrival {
-    /// When it is due, from the start of the run.
-    pub(crate) due_ns: u64,
-    pub(crate) node: u32,
-    pub(crate) key: u32,
-    pub(crate) hold: Duration,
-}
-
 /// All arrivals of a run, ordered by due time.
 pub(crate) struct Schedule {
+    of_load: Peekable<OfLoad>,
+    added: Peekable<std::vec::IntoIter<Arrival>>,
+}
+
+/// The arrivals that are drawn or replayed.
+struct OfLoad {
     arrivals: Arrivals,
     length_ns: u64,
     count: u64,
@@ -99,9 +96,25 @@ pub(crate) struct ScheduleError(String);
 
 impl Schedule {
     pub(crate) fn new(plan: &Plan) -> Result<Self, ScheduleError> {
+        Ok(Self { of_load: OfLoad::new(plan)?.peekable(), added: plan.added.clone().into_iter().peekable() })
+    }
+}
+
+impl Iterator for Schedule {
+    type Item = Arrival;
+
+    fn next(&mut self) -> Option<Arrival> {
+        let comes_first = |added: &Arrival| self.of_load.peek().is_none_or(|own| added.due_ns < own.due_ns);
+        self.added.next_if(comes_first).or_else(|| self.of_load.next())
+    }
+}
+
+impl OfLoad {
+    fn new(plan: &Plan) -> Result<Self, ScheduleError> {
         let nodes =
             Uniform::new(0, plan.load.nodes).map_err(|error| ScheduleError(format!("nodes: {error}")))?;
-        let rows = plan.trace.as_ref().map(|trace| trace.rows(plan.seed)).transpose();
+        let until = if plan.repeats_trace { plan.load.duration } else { Duration::ZERO };
+        let rows = plan.trace.as_ref().map(|trace| trace.rows_until(plan.seed, until)).transpose();
         let rows = rows.map_err(|error| ScheduleError(format!("the trace's temporary file: {error}")))?;
         let keys = Keys::new(plan.load.keys, if rows.is_some() { Skew::Uniform } else { plan.load.skew })
             .map_err(|error| ScheduleError(format!("keys: {error}")))?;
@@ -182,7 +195,7 @@ fn within(stretch: Stretch, arrivals: f64) -> f64 {
     2.0 * arrivals / (stretch.from_per_s + root).max(f64::MIN_POSITIVE)
 }
 
-impl Iterator for Schedule {
+impl Iterator for OfLoad {
     type Item = Arrival;
 
     fn next(&mut self) -> Option<Arrival> {

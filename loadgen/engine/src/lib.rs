@@ -1,6 +1,7 @@
 //! Makes a run, and returns its record. No promise of stability.
 //!
-//! 1. `scenario` reads the load and the faults. `plan` fixes them for one lock and one seed.
+//! 1. `scenario` reads the load and the faults. `plan` fixes them for one lock and one seed. `aim` can time the
+//!    faults by the arrivals instead.
 //! 2. `servers` starts or reaches the servers.
 //! 3. The `coordinator` starts worker processes, and sends them the plan in `messages`.
 //! 4. Each `worker` draws the `arrivals`, and its nodes take one of the `locks`. The `probe` times them.
@@ -19,6 +20,7 @@
 #[macro_use]
 pub mod system;
 
+pub mod aim;
 mod arrivals;
 pub mod checker;
 pub mod coordinator;

@@ -29,16 +29,19 @@ pub use schema::environment::{Environment, Harness, ServerInfo, Usage};
 pub use schema::findings::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
 pub use schema::grant::{GrantRecord, ReleaseOutcome};
 pub use schema::lock::{is_peer, stable_title, title};
+pub use schema::pause::{GrantPause, PauseCause};
 pub use schema::renewals::{Delays, RenewalRate, RenewalTimes};
 pub use schema::replay::{Replay, SkipReason, Skipped};
 pub use schema::shard::Shard;
 pub use schema::skew::Skew;
 pub use schema::stage::Stage;
 pub use schema::{
-    Bounds, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage, OutageKind,
+    Aim, Bounds, FailureCause, Failures, FaultParameters, LatencyTable, Machine, Merged, Outage, OutageKind,
     PERCENTILES, Parameters, Renewals, Run, SCHEMA, Server,
 };
-pub use search::{BUSY_NAME_ACT, CALM_ACT, DEMO_PAGE, LOST_SERVER_ACT, demo_folder, search, search_shards};
+pub use search::{
+    CALM_ACT, DEMO_PAGE, LOST_SERVER_ACT, PATCH_NIGHT_ACT, WAITER_ACT, demo_folder, search, search_shards,
+};
 pub use verdict::not_shown::Doubt;
 pub use verdict::overload::{beyond_any_lock, overload};
 pub use verdict::validity::{

@@ -16,8 +16,11 @@ const SUMMARIES: [&str; 5] = ["suite", "rates", "contention", "capacity", "demo"
 pub const DEMO_PAGE: &str = "demo.html";
 /// The folders beside it, with runs of other loads. A demo stands for its pauses, whose runs can be compared.
 pub const LOST_SERVER_ACT: &str = "server-crash";
-pub const BUSY_NAME_ACT: &str = "hot-name";
+pub const PATCH_NIGHT_ACT: &str = "patch-night";
+pub const WAITER_ACT: &str = "paused-waiter";
 pub const CALM_ACT: &str = "calm";
+/// Only demos up to 0.2.0 have it.
+const BUSY_NAME_ACT: &str = "hot-name";
 
 /// The name of the folder for a demo that began then.
 pub fn demo_folder(started: SystemTime, seed: u64) -> String {
@@ -75,7 +78,9 @@ fn is_other_act(path: &Path) -> bool {
         let (started, seed) = path.parent()?.file_name()?.to_str()?.split_once("-demo-")?;
         Some(is_number(&started.replace(['T', 'Z'], "")) && is_number(seed))
     };
-    [LOST_SERVER_ACT, BUSY_NAME_ACT, CALM_ACT].iter().any(|act| path.ends_with(act))
+    [LOST_SERVER_ACT, PATCH_NIGHT_ACT, WAITER_ACT, CALM_ACT, BUSY_NAME_ACT]
+        .iter()
+        .any(|act| path.ends_with(act))
         && (path.with_file_name(DEMO_PAGE).exists() || has_demos_name() == Some(true))
 }
 

@@ -17,9 +17,9 @@ mod terminal;
 mod tests;
 
 pub use page::{
-    Act, ActChart, Demo, save_run, write_charts, write_comparison, write_demo, write_percentiles,
-    write_report,
+    Chart, Demo, Section, conditions, save_run, write_charts, write_comparison, write_demo,
+    write_percentiles, write_report,
 };
-pub use summary::{brief_load, debug_build, doubt_about_times, left_out, percentile_cell, workload};
+pub use summary::{debug_build, left_out, percentile_cell, workload};
 pub use sweep::{Axis, Sweep};
 pub use terminal::Style;

@@ -7,7 +7,7 @@ use loadgen_record::text::{
     whole,
 };
 use loadgen_record::{
-    Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
+    Aim, Count, Environment, FaultParameters, Latency, PERCENTILES, Parameters, Run, ServerInfo, Stage,
     main_disturbance, overload, title,
 };
 
@@ -28,7 +28,7 @@ pub(crate) fn why_times_may_be_off(run: &Run) -> Option<String> {
 }
 
 /// The one sentence on the marks of these runs' percentiles. `None` if none has a mark.
-pub fn doubt_about_times(runs: &[&Run]) -> Option<String> {
+pub(crate) fn doubt_about_times(runs: &[&Run]) -> Option<String> {
     let is_marked = |run: &&Run| PERCENTILES.into_iter().any(|(_, quantile)| run.may_be_off_at(quantile));
     let (cause, remedy) = main_disturbance(runs).filter(|_| runs.iter().any(is_marked))?;
     Some(Marks { cause, remedy }.sentence())
@@ -67,6 +67,7 @@ pub(crate) fn remarks(run: &Run) -> Vec<String> {
     remarks.extend(not_kept(run));
     remarks.extend(unused_endpoints(run));
     remarks.extend(shares(run));
+    remarks.extend(run.pauses_in_words().iter().map(|pause| format!("Grants {pause}")));
     remarks.extend(outages(run));
     remarks.extend(left_out(run));
     remarks.extend(sharing(run));
@@ -135,7 +136,7 @@ fn outages(run: &Run) -> Vec<String> {
     sentences.collect()
 }
 
-/// Names what the scenario asks for, and the run did not have.
+/// Names what the scenario asks for and the run did not have, and says if its faults were aimed.
 pub fn left_out(run: &Run) -> Vec<String> {
     let Parameters { faults_left_out, pairs_left_out, faults_cut_off, targets_left_out, .. } =
         &run.parameters;
@@ -151,6 +152,10 @@ pub fn left_out(run: &Run) -> Vec<String> {
         listed("The run is shorter than its profile", cut_profile.as_slice(), ""),
         listed("The end of the run cut off faults", faults_cut_off, "; "),
         listed("Targets that the run does not have were left out", targets_left_out, "; "),
+        run.parameters.aim.map(|aim| {
+            let lease = if aim == Aim::Load { "leases of the load" } else { "a lease that loadgen added" };
+            format!("The faults were aimed at {lease}, so their counts are no rate.")
+        }),
     ];
     sentences.into_iter().flatten().collect()
 }
@@ -216,19 +221,23 @@ pub fn workload(run: &Run) -> String {
 }
 
 /// The load and the faults in a few words, without anything that depends on the lock.
-pub fn brief_load(run: &Run) -> String {
-    let Parameters { rate_per_s, keys, skew, hold_us, hold_law, trace, profile, duration_ms, kept, .. } =
-        &run.parameters;
+pub(crate) fn brief_load(run: &Run) -> String {
+    requests(run, &format!(" for {}", length(run.parameters.duration_ms)))
+}
+
+/// The same with these words for the run's length, if any.
+pub(crate) fn requests(run: &Run, duration: &str) -> String {
+    let Parameters { rate_per_s, keys, skew, hold_us, hold_law, trace, profile, kept, .. } = &run.parameters;
     let names = counted(u64::from(*keys), "name");
     let noted = |note: &str, usual: &str| {
         if note == usual { String::new() } else { format!(" ({})", printable(note)) }
     };
-    let (rate, hold, duration) = (per_second(*rate_per_s), time(*hold_us as f64 * 1e3), length(*duration_ms));
+    let (rate, hold) = (per_second(*rate_per_s), time(*hold_us as f64 * 1e3));
     let load = if trace.is_empty() {
         let (profile, skew, law) = (noted(profile, "constant"), noted(skew, "uniform"), noted(hold_law, ""));
-        format!("{rate}{profile} for {duration} on {names}{skew}, held for {hold}{law}")
+        format!("{rate}{profile}{duration} on {names}{skew}, held for {hold}{law}")
     } else {
-        format!("{}: {rate} for {duration} on {names}, held for {hold} on average", printable(trace))
+        format!("{}: {rate}{duration} on {names}, held for {hold} on average", printable(trace))
     };
     let kept = (*kept > 0).then(|| format!(", {} kept by each node", whole((*kept).into())));
     load + &kept.unwrap_or_default()

@@ -1,7 +1,7 @@
 //! The summary of a run on a terminal. It ends with the verdicts, which stay in view.
 
 use loadgen_record::text::{percent, whole, wrapped};
-use loadgen_record::{Count, Exit, Run, conclusion, verdicts};
+use loadgen_record::{Count, Doubt, Exit, Run, conclusion, verdicts};
 
 use crate::summary::{
     ACQUIRE, INTERRUPTED, doubt_about_times, facts, failures, latencies, names, remarks, safety, stages,
@@ -57,7 +57,7 @@ impl Style {
         let (colour, status) = match Exit::of(run) {
             Exit::Undecided => (YELLOW, " That is status 4."),
             Exit::NotShown if run.bounds.must_show_safety => (RED, SPEED_ONLY),
-            Exit::Fine if verdicts[2].passed.is_some() => (GREEN, ""),
+            Exit::Fine if Doubt::of(run).is_none() => (GREEN, ""),
             Exit::Fine => (YELLOW, ""),
             _ => (RED, ""),
         };

@@ -41,7 +41,7 @@ const SUITE: [Brief; 4] = [
 const DEMO: [Brief; 4] = [
     ("skew", "Popularity of the names, such as hot:10%"),
     ("trace", "Replay this log as the load"),
-    ("duration", "Length of each run's measured part [default: 12s]"),
+    ("lock", "The lock to switch from"),
     OUT,
 ];
 const COMPARE: [Brief; 8] = [

@@ -89,10 +89,12 @@ pub(super) fn run(args: &MergeArgs) -> Result<Exit, Error> {
             perfect_queue.add_all(&part.record.perfect_queue)?;
         }
     }
-    let run = sum(&parts, &timeline, &perfect_queue, &findings, troubles, &common).ok_or(NO_CLOCK)?.judged();
+    let mut run =
+        sum(&parts, &timeline, &perfect_queue, &findings, troubles, &common).ok_or(NO_CLOCK)?.judged();
     let warm_up_ns = run.parameters.warm_up_ms.saturating_mul(1_000_000);
     let starts = parts.iter().zip(&common.clocks).map(|(part, clock)| common.ns(clock, part.file.start_ns));
     let started_ns = starts.min().map(|start_ns| start_ns.saturating_add(warm_up_ns));
+    run.grant_pauses = started_ns.map(|started_ns| findings.grant_pauses(started_ns, run.measured_ms()));
     let mut faults: Vec<FaultLine> =
         parts.iter().flat_map(|part| part.record.faults.iter().cloned()).collect();
     faults.sort_by(|a, b| a.actual_start_ms.total_cmp(&b.actual_start_ms));

@@ -115,7 +115,7 @@ pub(crate) struct LoadArgs {
     /// How many leases each node takes when the run starts, and keeps until its end, beside its other acquisitions
     #[arg(long, value_name = "N")]
     pub(crate) kept: Option<u32>,
-    /// How long each lease is held: a time, uniform:1ms-9ms, or exp:5ms (exponential with that mean, at most ten times
+    /// How long each lease is held: a time, a range such as 1ms-9ms, or exp:5ms (exponential with that mean, at most ten times
     /// as long)
     #[arg(long, value_name = "TIME")]
     pub(crate) hold: Option<Hold>,
@@ -166,7 +166,7 @@ pub(crate) struct ReplayArgs {
     /// A row's time counts as the start of its hold. Caddy and nginx log the end of a request, which distorts the
     /// replay if the holds differ widely in length.
     ///
-    /// loadgen skips and counts rows without a time or a name, and rows whose hold is -1, a dash or empty. But in a
+    /// loadgen skips and counts rows without a time or a name, and rows whose hold is -1, n/a, null, a dash or empty. But in a
     /// table, an empty name is an error, because it suggests that the wrong column was selected.
     ///
     /// A time may have an offset such as +03, or the zone UTC or GMT. loadgen does not guess a missing date, year or
@@ -381,8 +381,8 @@ impl ServerArgs {
             && plan.faults.iter().all(|fault| fault.kind != FaultKind::CopyEndpoint);
         match self.source(plan)? {
             Source::Own(_) if plan.lock.needs == Needs::Nothing => Ok(Servers::None),
-            Source::Own(Topology::Single) if is_plain => Servers::open_plain(),
-            source => Servers::open(plan.lock.backend, source),
+            Source::Own(Topology::Single) if is_plain => Servers::open_plain(plan.persistence()),
+            source => Servers::open(plan.lock.backend, source, plan.persistence()),
         }
     }
 

@@ -68,7 +68,10 @@ impl SweepArgs {
         let mut interrupts = runtime.block_on(async { Interrupts::new() })?;
         // All locks on Redis use the same servers, unless a run leaves one of them dead or in quarantine.
         let is_on_redis = |plan: &Plan| {
-            let kills = plan.faults.iter().any(|fault| matches!(fault.kind, FaultKind::KillEndpoint(_)));
+            let kills = plan
+                .faults
+                .iter()
+                .any(|fault| matches!(fault.kind, FaultKind::KillEndpoint(_) | FaultKind::StopEndpoint));
             plan.lock.backend == Backend::Redis && plan.lock.needs != Needs::Nothing && !kills
         };
         let first_on_redis = levels.iter().flatten().find(|plan| is_on_redis(plan));

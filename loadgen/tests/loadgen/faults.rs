@@ -195,6 +195,26 @@ fn a_server_that_forgets_gives_the_naive_lock_to_two() {
 
 #[test]
 #[ignore = "trial: make trials"]
+fn a_server_that_keeps_its_data_keeps_the_naive_lock_and_each_stop_waits_for_the_last() {
+    let faulty = run_with(
+        "redis-plain",
+        r#"
+        fault = [
+            { kind = "kill-endpoint", endpoints = [0], data = "keep", start = "0s", length = "100ms" },
+            { kind = "stop-endpoint", endpoints = [0], start = "2s", length = "100ms", every = "300ms", count = 2 },
+        ]
+        "#,
+        "--rate 100 --keys 1 --hold 5s --ttl 15s --wait 0s --duration 4s",
+    );
+    assert_eq!(faulty.run.json["environment"]["server"]["settings"]["appendonly"], "yes");
+    assert_eq!(faulty.run.seen("exclusion_violations"), 0);
+    let [_, first, second] = &faulty.faults[..] else { panic!("{:?}", faulty.faults) };
+    let between_ms = second["actual_start_ms"].as_f64().unwrap() - first["actual_end_ms"].as_f64().unwrap();
+    assert!(between_ms >= 200.0 && first["fault"] == "stop-endpoint", "{first} {second}");
+}
+
+#[test]
+#[ignore = "trial: make trials"]
 fn links_fail_and_the_quorum_goes_on() {
     let faulty = run_with(
         "quorum",

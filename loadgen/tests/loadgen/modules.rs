@@ -11,7 +11,7 @@ const LAYERS: [&[&str]; 9] = [
     &["locks", "shards"],
     &["plan"],
     &["arrivals", "messages"],
-    &["worker"],
+    &["aim", "worker"],
     &["coordinator"],
     &["lib"],
 ];

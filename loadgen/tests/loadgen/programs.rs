@@ -228,7 +228,7 @@ fn deadlines_that_are_over_at_their_grant_show_nothing() {
     let output = script.command(SHORT).output().unwrap();
     let summary = unwrapped(&output.stdout);
     assert!(
-        summary.contains("safe - not shown") && summary.contains("were over at their grant"),
+        summary.contains("safety - not shown") && summary.contains("were over at their grant"),
         "{summary}"
     );
     assert!(matches!(output.status.code(), Some(0 | 4)), "{summary}");

@@ -123,7 +123,7 @@ fn all_locks_use_encrypted_servers() {
         command(&args).env("LEASEHOLD_TLS_CA", roots).arg("--out").arg(files.path()).output().unwrap();
     let (told, stderr) = (text(&suite.stdout), text(&suite.stderr));
     assert!(matches!(suite.status.code(), Some(0 | 4)), "{stderr}");
-    assert_eq!(told.matches("was safe, granted 100").count(), 3, "{told}\n{stderr}");
+    assert_eq!(told.matches("faults, granted 100").count(), 3, "{told}\n{stderr}");
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_self_signed_certificate_serves_each_lock_but_rslock_which_is_named() {
         };
         let (able, unable) = (suite("leasehold,setnx"), suite("rslock"));
         let (told, stderr) = (text(&able.stdout), text(&able.stderr));
-        assert_eq!(told.matches("was safe, granted 100").count(), 2, "{told}\n{stderr}");
+        assert_eq!(told.matches("faults, granted 100").count(), 2, "{told}\n{stderr}");
         assert_eq!(stderr.matches("not verified").count(), usize::from(roots.is_empty()), "{stderr}");
         let stderr = text(&unable.stderr);
         assert!(!unable.status.success() && stderr.contains("rslock cannot use the TLS of"), "{stderr}");
@@ -183,7 +183,7 @@ fn an_interrupted_suite_reports_the_runs_that_finished() {
     assert!(!rest.contains("nothing was written"), "{rest}");
     assert_eq!(suite.wait().unwrap().code(), Some(4), "{rest}");
     let comparison = std::fs::read_to_string(crate::only_folder(results.path()).join("suite.txt")).unwrap();
-    assert!(comparison.contains("\nSET NX + bare DEL was safe"), "{comparison}");
+    assert!(comparison.contains("\nSET NX + bare DEL had no double acquisition"), "{comparison}");
 }
 
 #[test]
@@ -237,5 +237,5 @@ fn one_endpoint_that_is_down_is_named_and_done_without() {
         stderr.contains(&format!("warning: endpoint 127.0.0.1:{} is", servers.server(0).port())),
         "{stderr}"
     );
-    assert!(text(&run.stdout).contains("safe   yes"), "{}", text(&run.stdout));
+    assert!(text(&run.stdout).contains("safety -    no double acquisition"), "{}", text(&run.stdout));
 }

@@ -146,6 +146,11 @@ impl PostgresServer {
         self.process.take().map_or(Ok(()), |mut process| process.kill().map(drop))
     }
 
+    /// Ends the server cleanly, without waiting for its clients (a fast shutdown).
+    pub fn stop(&mut self) -> io::Result<()> {
+        self.process.take().map_or(Ok(()), |mut process| process.stop(Signal::INT, STOP_WITHIN).map(drop))
+    }
+
     /// Kills the server, and restarts it with its data on the same port. Advisory locks are lost, because
     /// they exist only in memory.
     pub fn restart(&mut self) -> Result<(), PostgresError> {

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 #[cfg(target_os = "linux")]
 use crate::clock::OwnClock;
 use crate::{
-    CommandError, Host, Network, Process, Reply, ServerError, ServerOptions, ServerProgram, StartError,
+    CommandError, Host, Network, Process, Reply, ServerError, ServerOptions, ServerProgram, Signal,
+    StartError,
     port::ReservedPort,
     resp::{Connection, Login},
 };
@@ -185,6 +186,16 @@ impl Server {
     pub fn kill(&mut self) -> Result<(), ServerError> {
         let Some(mut process) = self.process.take() else { return Ok(()) };
         process.kill().map(drop).map_err(|source| self.signal_error("kill", &source))
+    }
+
+    /// Ends the process cleanly (SIGTERM), as a service manager does, and waits for its end. Kills it after 5 s. Does
+    /// nothing if it has already ended.
+    pub fn stop(&mut self) -> Result<(), ServerError> {
+        let Some(mut process) = self.process.take() else { return Ok(()) };
+        process
+            .stop(Signal::TERM, COMMAND_TIMEOUT)
+            .map(drop)
+            .map_err(|source| self.signal_error("stop", &source))
     }
 
     /// Kills the process if it is running, and starts a new one on the same port. Returns when it is ready.

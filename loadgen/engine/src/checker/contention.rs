@@ -28,7 +28,7 @@ impl Handover {
 #[derive(Debug, Default)]
 pub(crate) struct Occupancy {
     /// The latest end of all leases granted so far.
-    held_until_ns: u64,
+    pub(super) held_until_ns: u64,
 }
 
 impl Occupancy {

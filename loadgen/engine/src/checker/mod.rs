@@ -7,11 +7,12 @@
 //!
 //! - `history`: the events, and their file.
 //! - `overlap`, `tokens`, `resource`: check exclusion, the order of tokens, and writes.
-//! - `contention`: waiting, fairness and hand-overs.
+//! - `contention`: waiting, fairness and hand-overs. `pauses`: when nothing was granted.
 
 mod contention;
 mod history;
 mod overlap;
+mod pauses;
 mod resource;
 #[cfg(test)]
 mod tests;
@@ -19,11 +20,13 @@ mod tokens;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use hdrhistogram::Histogram;
-use loadgen_record::{Contention, GrantRecord, Latency, NameCounts, ReleaseOutcome, new_histogram};
+use loadgen_record::{
+    Contention, GrantPause, GrantRecord, Latency, NameCounts, ReleaseOutcome, new_histogram,
+};
 
 use contention::{Handover, Occupancy, Shares};
 use loadgen_record::{Count, Safety, Undecided, Violation, ViolationKind, Violations};
@@ -31,11 +34,13 @@ use loadgen_record::{Count, Safety, Undecided, Violation, ViolationKind, Violati
 pub use history::{Event, HistoryReader, Machines};
 pub(crate) use history::{FailedAcquisition, HistoryWriter, Watermarks, grant_id};
 use overlap::{OpenRanges, OverlapTally};
+use pauses::Pauses;
 use resource::{Resource, Write};
 use tokens::{TokenFault, TokenOrder};
 
 /// How many names the results list.
 const NAMES_SHOWN: usize = 5;
+const PAUSES_LISTED: usize = 100;
 /// How many unchecked grants a preview looks at. More would take a core from the lock.
 const PREVIEWED_MAX: usize = 5_000;
 
@@ -58,6 +63,7 @@ pub struct Checker {
     resource: Resource,
     faults: FaultWindows,
     shares: Shares,
+    pauses: Pauses,
     valid: OverlapTally,
     acting: OverlapTally,
     tally: Tally,
@@ -128,6 +134,25 @@ pub struct Findings {
     pub safety: Safety,
     pub violations: Violations,
     pub contention: Contention,
+    /// When nothing was granted although a free name was wanted, and whether a grant followed.
+    pauses_ns: Vec<(Range<u64>, bool)>,
+}
+
+impl Findings {
+    /// The longest pauses that reach into a measured part of this start and length, in order.
+    pub fn grant_pauses(&self, started_ns: u64, length_ms: u64) -> Vec<GrantPause> {
+        let pauses = self.pauses_ns.iter().map(|(pause_ns, is_over)| {
+            let [start_ms, end_ms] =
+                [pause_ns.start, pause_ns.end].map(|ns| ns.saturating_sub(started_ns) / 1_000_000);
+            GrantPause { start_ms, end_ms, is_over: *is_over }
+        });
+        let mut pauses: Vec<_> =
+            pauses.filter(|pause| pause.end_ms > 0 && pause.start_ms < length_ms).collect();
+        pauses.sort_by_key(|pause| Reverse(pause.length_ms()));
+        pauses.truncate(PAUSES_LISTED);
+        pauses.sort_by_key(|pause| pause.start_ms);
+        pauses
+    }
 }
 
 impl Checker {
@@ -143,6 +168,7 @@ impl Checker {
             resource: Resource::new(machines),
             faults: FaultWindows::default(),
             shares: Shares::new(),
+            pauses: Pauses::new(),
             valid: OverlapTally::default(),
             acting: OverlapTally::default(),
             tally: Tally::default(),
@@ -229,6 +255,7 @@ impl Checker {
             safety: self.safety(),
             contention: self.shares.contention(met_a_holder, self.names_in_demand()),
             violations: self.violations,
+            pauses_ns: self.pauses.finish(),
         }
     }
 
@@ -251,6 +278,7 @@ impl Checker {
             self.failures.pop();
             let name = self.names.entry(key).or_default();
             let met = name.occupancy.met_since(call_ns);
+            self.pauses.wait(key, call_ns..end_ns, name.occupancy.held_until_ns);
             name.counts.add(false, met);
             self.tally.met_a_holder += u64::from(met);
         }
@@ -277,6 +305,7 @@ impl Checker {
         self.remembered.insert((grant.granted_ns, grant.grant_id), grant);
         let grant = Arc::new(grant);
         let name = self.names.entry(grant.key).or_default();
+        self.pauses.grant(grant.key, grant.call_ns..grant.granted_ns, name.occupancy.held_until_ns);
         let met = name.occupancy.grant(&grant);
         name.counts.add(true, met);
         self.tally.met_a_holder += u64::from(met);

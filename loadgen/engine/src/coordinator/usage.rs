@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::stderr;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use loadgen_record::text::{Layout, MAY_BE_OFF, percent};
@@ -41,9 +42,10 @@ impl UsageMeter {
         }
     }
 
-    /// Looks at the machine before a run, and warns if other programs keep it busy.
+    /// Looks at the machine before a command's first run, and warns if other programs keep it busy.
     pub(crate) async fn look(servers: &Servers, links: &Links, cores: u32) {
-        if servers.are_given() {
+        static HAS_LOOKED: AtomicBool = AtomicBool::new(false);
+        if servers.are_given() || HAS_LOOKED.swap(true, Ordering::Relaxed) {
             return;
         }
         let meter = Self::start(servers, links).await;

@@ -4,7 +4,8 @@ pub mod limits;
 
 use std::time::Duration;
 
-use loadgen_record::Shard;
+use leasehold_test_servers::{Data, Fsync, Persistence};
+use loadgen_record::{Aim, Shard};
 use serde::{Deserialize, Serialize};
 
 use crate::locks::{Driver, POLL, Setup};
@@ -32,6 +33,12 @@ pub struct Plan {
     pub load: Load,
     /// The acquisitions to replay, instead of drawing some.
     pub trace: Option<Trace>,
+    /// Whether the trace begins again whenever it ends, until the run does.
+    pub repeats_trace: bool,
+    /// Acquisitions beside those of the load, ordered by due time.
+    pub added: Vec<Arrival>,
+    /// What the faults were aimed at. `None` if their times come from a scenario.
+    pub aim: Option<Aim>,
     /// The mean pause between two attempts, if the lock polls.
     pub poll: Duration,
     /// Added to each round trip between a node and a server, from the first connection on.
@@ -54,6 +61,16 @@ pub struct Plan {
     pub processes: Option<u8>,
 }
 
+/// A future acquisition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    /// When it is due, from the start of the run.
+    pub(crate) due_ns: u64,
+    pub(crate) node: u32,
+    pub(crate) key: u32,
+    pub(crate) hold: Duration,
+}
+
 /// Nodes that use different URLs for the endpoints.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Route {
@@ -73,6 +90,9 @@ impl Plan {
             routes: Vec::new(),
             load,
             trace,
+            repeats_trace: false,
+            added: Vec::new(),
+            aim: None,
             poll: POLL,
             latency: Duration::ZERO,
             namespace: None,
@@ -109,7 +129,18 @@ impl Plan {
 
     pub(crate) fn longest_hold(&self) -> Duration {
         let recorded = self.trace.as_ref().map(|trace| trace.longest_hold);
-        self.drawn_hold().map(Hold::longest).or(recorded).unwrap_or_default()
+        let of_load = self.drawn_hold().map(Hold::longest).or(recorded).unwrap_or_default();
+        self.added.iter().map(|arrival| arrival.hold).fold(of_load, Duration::max)
+    }
+
+    /// What the Redis servers that this program starts must keep, for the faults that restart them.
+    pub fn persistence(&self) -> Persistence {
+        if self.faults.iter().any(|fault| fault.kind.restart() == Some(Data::Keep)) {
+            // A server that never waits for the disk delays no write, so a kill loses none.
+            Persistence::AppendOnly(Fsync::Never)
+        } else {
+            Persistence::None
+        }
     }
 
     /// Says if the run ends before its profile or its trace does.

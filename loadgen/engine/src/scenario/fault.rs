@@ -34,6 +34,8 @@ pub enum FaultKind {
     PauseEndpoint,
     /// The server's process is killed, and restarted with this data when the fault ends. Without any, it stays down.
     KillEndpoint(Option<Data>),
+    /// The server ends cleanly, and is restarted with its data, as for a patch. If it answers late, later stops wait for it.
+    StopEndpoint,
     /// The running server's data is deleted.
     Flush,
     /// The server is a cache for the whole run. During the fault, other data fills it, so that it evicts keys.
@@ -134,6 +136,7 @@ impl FaultKind {
             Self::PauseNode => "pause-node",
             Self::PauseEndpoint => "pause-endpoint",
             Self::KillEndpoint(_) => "kill-endpoint",
+            Self::StopEndpoint => "stop-endpoint",
             Self::Flush => "flush",
             Self::FillCache => "fill-cache",
             Self::CopyEndpoint => "copy-endpoint",
@@ -155,7 +158,7 @@ impl FaultKind {
     /// Details that the name does not contain. Often empty.
     pub(crate) fn detail(&self) -> String {
         match self {
-            Self::KillEndpoint(Some(Data::Keep)) => "restarted with its data".to_owned(),
+            Self::KillEndpoint(Some(Data::Keep)) | Self::StopEndpoint => "restarted with its data".to_owned(),
             Self::KillEndpoint(Some(Data::Discard)) => "restarted without its data".to_owned(),
             Self::KillEndpoint(None) => STAYS_DOWN.to_owned(),
             Self::Failover { lag, .. } if !lag.is_zero() => {
@@ -182,6 +185,15 @@ impl FaultKind {
             | Self::Failover { .. }
             | Self::Reshard
             | Self::Link(..) => String::new(),
+        }
+    }
+
+    /// The data with which it restarts a server, if it does.
+    pub(crate) const fn restart(self) -> Option<Data> {
+        match self {
+            Self::KillEndpoint(data) => data,
+            Self::StopEndpoint => Some(Data::Keep),
+            _ => None,
         }
     }
 
@@ -283,6 +295,19 @@ pub(crate) fn targets_left_out(nodes: u32, endpoints: u32, faults: &[Fault]) -> 
 }
 
 impl Fault {
+    /// A fault of one node or one endpoint that occurs once. Without a `length`, it lasts to the end.
+    pub(crate) fn once(kind: FaultKind, target: u32, start: Duration, length: Option<Duration>) -> Self {
+        let (one, none) = (Set::These(vec![target]), Set::These(Vec::new()));
+        let (nodes, endpoints) = if kind == FaultKind::PauseNode { (one, none) } else { (none, one) };
+        let (start, jitter) = (Start::After(start), Duration::ZERO);
+        Self {
+            kind,
+            nodes,
+            endpoints,
+            when: When { start, length, every: None, count: None, jitter, pick: Pick::All },
+        }
+    }
+
     /// How often it happens at most, for each of its targets.
     pub(crate) fn repeats(&self, load: &Load) -> u64 {
         let fitting =

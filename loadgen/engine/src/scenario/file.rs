@@ -46,6 +46,7 @@ enum Kind {
     PauseNode,
     PauseEndpoint,
     KillEndpoint,
+    StopEndpoint,
     Flush,
     FillCache,
     CopyEndpoint,
@@ -297,6 +298,7 @@ impl Entry {
             Kind::KillEndpoint => {
                 return Ok(FaultKind::KillEndpoint(Some(needed("data", self.data.take())?)));
             }
+            Kind::StopEndpoint => return Ok(FaultKind::StopEndpoint),
             Kind::Flush => return Ok(FaultKind::Flush),
             Kind::FillCache => return Ok(FaultKind::FillCache),
             Kind::CopyEndpoint => return Ok(FaultKind::CopyEndpoint),

@@ -1,6 +1,7 @@
 //! The load of a run, and its random distributions.
 
 use std::fmt;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -143,6 +144,11 @@ impl Load {
             return Err("\"keys\" must be 1 to 1000000".to_owned());
         }
         Ok(self)
+    }
+
+    /// The keys of the leases that nodes keep. They follow those of the acquisitions.
+    pub(crate) const fn kept_keys(&self) -> Range<u32> {
+        self.keys..self.keys + self.nodes * self.kept
     }
 
     /// The length of the whole run, in nanoseconds.

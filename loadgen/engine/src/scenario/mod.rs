@@ -84,8 +84,8 @@ macro_rules! builtin {
     };
 }
 
-pub const BUILTIN: [Builtin; 21] = builtin![
-    true: "calm", "server-crash", "gc-pause", "hot-key", "peak-load", "hung-endpoint", "partition", "failover";
+pub const BUILTIN: [Builtin; 22] = builtin![
+    true: "calm", "server-crash", "patch-night", "gc-pause", "hot-key", "peak-load", "hung-endpoint", "partition", "failover";
     false: "restart-amnesia", "az-failure", "full-cache", "slow-endpoint", "far-endpoint", "slower-network",
         "clock-drift", "renewal-storm", "deployment", "maintenance", "chaos", "chaos-replicas", "chaos-cluster";
 ];

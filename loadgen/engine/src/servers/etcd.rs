@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use leasehold_test_servers::{Data, NotReady, Process, ReservedPort, Tool};
+use leasehold_test_servers::{Data, NotReady, Process, ReservedPort, Signal, Tool};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -16,6 +16,8 @@ use super::{Cluster, ENDPOINTS, Inspection};
 use crate::system::locked;
 
 const READY_WITHIN: Duration = Duration::from_secs(20);
+/// A leader first hands its role over, and a member waits for the requests under way.
+const STOP_WITHIN: Duration = Duration::from_secs(10);
 const REPLACE_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// A tenth of the defaults, because all members are on this machine. Shorter elections allow shorter leases.
@@ -194,6 +196,11 @@ impl Cluster for EtcdServers {
             .process()
             .take()
             .map_or(Ok(()), |mut process| process.kill().map(drop))
+    }
+
+    fn stop(&self, endpoint: u32) -> io::Result<()> {
+        let process = self.members[endpoint as usize].process().take();
+        process.map_or(Ok(()), |mut process| process.stop(Signal::TERM, STOP_WITHIN).map(drop))
     }
 
     /// Restarts a member. A member without its data must be removed from the cluster and added as a new one.

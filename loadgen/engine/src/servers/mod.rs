@@ -21,7 +21,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use leasehold::memory::MemoryEndpoints;
-use leasehold_test_servers::{Data, Server, ServerProgram};
+use leasehold_test_servers::{Data, Persistence, Server, ServerOptions, ServerProgram};
 use tokio::task::spawn_blocking;
 
 pub(crate) use self::processor_time::{DockerTimes, ProcessorTimes};
@@ -61,13 +61,14 @@ impl Backend {
         }
     }
 
-    fn start(self, topology: Topology) -> Result<Arc<dyn Cluster>, Error> {
+    fn start(self, topology: Topology, persistence: Persistence) -> Result<Arc<dyn Cluster>, Error> {
+        let options = ServerOptions { persistence, ..ServerOptions::default() };
         Ok(match self {
-            Self::Redis if topology == Topology::Single => Arc::new(redis::RedisCluster::start()?),
+            Self::Redis if topology == Topology::Single => Arc::new(redis::RedisCluster::start(options)?),
             Self::Redis if topology == Topology::Compose => {
                 Arc::new(compose::Containers::start().map_err(|error| format!("--servers compose: {error}"))?)
             }
-            Self::Redis => Arc::new(replicated::Replicated::start(topology)?),
+            Self::Redis => Arc::new(replicated::Replicated::start(topology, options)?),
             Self::Postgres => Arc::new(postgres::PostgresCluster::start()?),
             Self::Etcd => Arc::new(etcd::EtcdServers::start()?),
         })
@@ -186,6 +187,9 @@ pub trait Cluster: fmt::Debug + Send + Sync {
     /// Kills a server that will be restarted with this `data`.
     fn kill(&self, endpoint: u32, data: Data) -> io::Result<()>;
 
+    /// Ends a server cleanly, and returns when it has ended.
+    fn stop(&self, endpoint: u32) -> io::Result<()>;
+
     /// Restarts a server, and returns when it answers.
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()>;
 
@@ -242,19 +246,20 @@ pub enum Servers {
 }
 
 impl Servers {
-    /// Starts servers of this kind, unless they run already.
-    pub fn open(backend: Backend, source: Source) -> Result<Self, Error> {
+    /// Starts servers of this kind, unless they run already. `persistence` is for processes of Redis: containers and
+    /// other servers always keep their data.
+    pub fn open(backend: Backend, source: Source, persistence: Persistence) -> Result<Self, Error> {
         Ok(match source {
-            Source::Own(topology) => Self::Own(backend, backend.start(topology)?),
+            Source::Own(topology) => Self::Own(backend, backend.start(topology, persistence)?),
             Source::Given(urls) => Self::Given(backend, urls),
             Source::Memory => Self::Memory(MemoryEndpoints::new(ENDPOINTS as usize)?),
         })
     }
 
     /// Starts three plain Redis servers: as processes, or as containers if no server is installed.
-    pub fn open_plain() -> Result<Self, Error> {
+    pub fn open_plain(persistence: Persistence) -> Result<Self, Error> {
         static TELL: Once = Once::new();
-        let missing = match Self::open(Backend::Redis, Source::Own(Topology::Single)) {
+        let missing = match Self::open(Backend::Redis, Source::Own(Topology::Single), persistence) {
             Err(error) if Self::are_plain_ones_containers() => error,
             outcome => return outcome,
         };

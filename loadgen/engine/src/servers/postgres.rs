@@ -45,6 +45,10 @@ impl Cluster for PostgresCluster {
         locked(&self.0).kill()
     }
 
+    fn stop(&self, _: u32) -> io::Result<()> {
+        locked(&self.0).stop()
+    }
+
     /// Advisory locks never survive a restart.
     fn restart(&self, _: u32, _: Data) -> io::Result<()> {
         locked(&self.0).restart().map_err(io::Error::other)

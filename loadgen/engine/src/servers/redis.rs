@@ -9,7 +9,7 @@ use fred::interfaces::ClientLike;
 use fred::types::{ClusterHash, CustomCommand};
 use futures::future::join_all;
 use leasehold::internal::settings::endpoint;
-use leasehold_test_servers::{Data, RedisServers, Server};
+use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions};
 use loadgen_record::Error;
 use tokio::net::lookup_host;
 
@@ -25,8 +25,8 @@ const SETTINGS: [&str; 6] =
 pub(super) struct RedisCluster(Mutex<RedisServers>);
 
 impl RedisCluster {
-    pub(super) fn start() -> Result<Self, Error> {
-        let servers = RedisServers::start().map_err(|error| {
+    pub(super) fn start(options: ServerOptions) -> Result<Self, Error> {
+        let servers = RedisServers::start_with(options).map_err(|error| {
             format!("{error}\n  --memory needs no server; --endpoints uses servers that already run")
         })?;
         Ok(Self(Mutex::new(servers)))
@@ -60,6 +60,10 @@ impl Cluster for RedisCluster {
 
     fn kill(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.with(endpoint, Server::kill).map_err(io::Error::other)
+    }
+
+    fn stop(&self, endpoint: u32) -> io::Result<()> {
+        self.with(endpoint, Server::stop).map_err(io::Error::other)
     }
 
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()> {

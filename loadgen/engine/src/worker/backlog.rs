@@ -1,9 +1,8 @@
 //! Limits how many arrivals a node serves at a time, and queues the others.
 
+use crate::plan::Arrival;
 use std::collections::VecDeque;
 use std::time::Duration;
-
-use crate::arrivals::Arrival;
 
 /// The most concurrent acquisitions of a node. Further arrivals are queued, and count as sent late.
 const UNDER_WAY_MAX: usize = 1_024;

@@ -30,10 +30,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, interval_at};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::arrivals::{Arrival, Schedule};
+use crate::arrivals::Schedule;
 use crate::locks::{Cause, Client, Setup};
 use crate::messages::{Frames, Order, Report, WorkerProgress, WorkerUsage, decode, frames, receive, send};
-use crate::plan::Plan;
+use crate::plan::{Arrival, Plan};
 use crate::probe::Probe;
 use crate::system::clock::{cpu_ns, duration_ns, now_ns, sleep_on_this_runtime, sleep_until, time_until};
 use crate::system::process::{raise_priority, rss_kib_max, usage_of_group};

@@ -6,11 +6,10 @@ use loadgen_record::{GrantRecord, Phase};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::arrivals::Arrival;
 use crate::checker::{Event, FailedAcquisition, grant_id};
 use crate::locks::{Client, Failure, Holding, Job};
 use crate::messages::Report;
-use crate::plan::Plan;
+use crate::plan::{Arrival, Plan};
 use crate::probe::Probe;
 use crate::scenario::Load;
 use crate::system::clock::{duration_ns, now_ns, sleep_until, time_until};
@@ -134,7 +133,7 @@ impl Node {
                 return call.end(Report::Ended { event, due_ns, refusal: Some(refusal) }).await;
             }
         };
-        self.probe.ended(key >= self.plan.load.keys, holding.is_lost());
+        self.probe.ended(self.plan.load.kept_keys().contains(&key), holding.is_lost());
         let Holding { granted_ns, release_ns, released_ns, writes_ns, .. } = holding;
         self.probe.record_for(due_ns, Phase::Hold, release_ns.saturating_sub(granted_ns));
         self.probe.record_for(due_ns, Phase::Release, released_ns.saturating_sub(release_ns));

@@ -3,7 +3,7 @@
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::yield_now;
 
-use crate::arrivals::Arrival;
+use crate::plan::Arrival;
 use crate::system::clock::{merge_sleeps, now_ns, sleep_until};
 use crate::system::process::wait_for_turns;
 

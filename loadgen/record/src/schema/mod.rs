@@ -34,12 +34,14 @@
 //! | run folders up to 0.1.6 | They lack `parameters.replay`, `grantable` and `faults_off_plan`. |
 //! | run folders up to 0.1.7 | They lack `parameters.replay.skipped`. |
 //! | run folders up to 0.1.10 | They lack `cut_off` and `bounds.must_show_safety`. |
+//! | run folders up to 0.2.0 | They lack `grant_pauses`. |
 
 pub(crate) mod contention;
 pub(crate) mod environment;
 pub(crate) mod findings;
 pub(crate) mod grant;
 pub(crate) mod lock;
+pub(crate) mod pause;
 pub(crate) mod renewals;
 pub(crate) mod replay;
 pub(crate) mod shard;
@@ -52,8 +54,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::text::printable;
 use crate::{
-    Contention, Count, Environment, Harness, Latency, NameCounts, Objection, Phase, RenewalRate, Replay,
-    Safety, Shard, Slack, Stage, Timeline, Usage,
+    Contention, Count, Environment, GrantPause, Harness, Latency, NameCounts, Objection, Phase, RenewalRate,
+    Replay, Safety, Shard, Slack, Stage, Timeline, Usage,
 };
 
 /// The version of `run.json` that this program writes and reads.
@@ -144,6 +146,9 @@ pub struct Run {
     /// Why the faults could not have exposed a lock, although leases were held during them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults_off_plan: Option<String>,
+    /// The hundred longest times in which nothing was granted, in order. Missing in older runs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub grant_pauses: Option<Vec<GrantPause>>,
     /// Acquisitions that were not granted, by reason.
     pub failed: BTreeMap<String, u64>,
     /// The failures over time, and the replies of individual endpoints.
@@ -347,6 +352,9 @@ pub struct Parameters {
     pub poll_us: Option<u64>,
     /// The planned faults.
     pub faults: Vec<FaultParameters>,
+    /// What `loadgen demo` aimed them at. Missing if their times come from a scenario.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub aim: Option<Aim>,
     /// The names of the scenario's faults that this lock cannot have. Missing in older runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults_left_out: Vec<String>,
@@ -369,6 +377,15 @@ impl Parameters {
             _ => "--rate",
         }
     }
+}
+
+/// The leases whose times decided those of a run's faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Aim {
+    Load,
+    /// One that loadgen added to the load, with a rival.
+    AddedLease,
 }
 
 /// A planned fault.

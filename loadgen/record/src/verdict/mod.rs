@@ -49,7 +49,15 @@ pub fn verdicts(run: &Run) -> [Verdict; 3] {
         }
         _ => verdict,
     };
-    [excused(served(run)), excused(fast(run)), safe(run)]
+    // Nearly any lock has no violation while nothing fails, so people are not told that it was safe.
+    let safe = match safe(run) {
+        verdict if run.has_faults() || verdict.passed == Some(false) => verdict,
+        verdict if verdict.passed.is_none() => Verdict { question: "safety", ..verdict },
+        Verdict { reason, .. } => {
+            Verdict { question: "safety", passed: None, reason: format!("{reason}; {}", run.no_faults()) }
+        }
+    };
+    [excused(served(run)), excused(fast(run)), safe]
 }
 
 /// The verdict on the whole run, in a sentence.
@@ -72,6 +80,12 @@ pub fn conclusion(run: &Run) -> String {
             None if run.was_served() => format!("{lock} {missed}."),
             None => format!("{lock} {missed} of this load."),
         },
+        Exit::Fine if !run.has_faults() && safe(run).passed.is_some() => {
+            format!("{lock} passed. It had no double acquisition, and {}.", run.no_faults())
+        }
+        Exit::Fine if !run.has_faults() => {
+            format!("{lock} passed, but this run could not find a double acquisition.")
+        }
         Exit::Fine if safe(run).passed.is_some() => format!("{lock} passed, and was safe."),
         Exit::Fine => format!("{lock} passed, but this run does not show that it is safe."),
     }
@@ -170,6 +184,16 @@ impl Run {
         self.valid_percentiles = valid.map(|(name, _)| name.to_owned()).collect();
         self.verdict = Exit::of(&self).name().to_owned();
         self
+    }
+
+    /// Whether faults were planned. Only such a run is called safe.
+    pub const fn has_faults(&self) -> bool {
+        !self.parameters.faults.is_empty()
+    }
+
+    /// The words for a run without them.
+    pub fn no_faults(&self) -> &'static str {
+        if self.servers_with_outages().next().is_some() { "no planned faults" } else { "no faults" }
     }
 
     /// Whether the run was interrupted before its measured part.

@@ -109,6 +109,8 @@ impl Run {
             Some("its servers did not answer or vote")
         } else if self.cut_off.is_some_and(|share| share > self.refusable_share()) {
             Some("faults kept nodes from its servers")
+        } else if are_too_many(self.refusals_behind_faults()) {
+            Some("faults kept its names blocked for longer than --wait")
         } else if !self.was_served() && beyond_any_lock(self).is_some() {
             Some("the names were held for too long")
         } else if errors.is_some_and(are_too_many) {
@@ -116,6 +118,34 @@ impl Run {
         } else {
             are_too_many(forgotten).then_some("another program holds its names")
         }
+    }
+
+    /// The refusals that were due while a fault could block a name for longer than an acquisition waits. A paused node
+    /// blocks what it holds or waits for. A lock whose release was lost stays for its TTL.
+    fn refusals_behind_faults(&self) -> u64 {
+        let Parameters { faults, wait_ms, ttl_ms, .. } = &self.parameters;
+        let leaves_locks = ttl_ms > wait_ms && self.safety.unknown_outcomes.count > 0;
+        let column_ms = u64::from(self.failures.column_s) * 1_000;
+        let is_explained = |code: &str, from_ms: u64| {
+            faults.iter().any(|fault| {
+                let blocks_for_ms = match fault.fault.as_str() {
+                    "pause-node" if fault.length_ms > *wait_ms => fault.length_ms,
+                    "pause-node" | "latency" | "throttle" => return false,
+                    _ if leaves_locks && code.starts_with("held") => fault.length_ms + ttl_ms,
+                    _ => return false,
+                };
+                from_ms < fault.at_ms + blocks_for_ms && from_ms + column_ms + wait_ms > fault.at_ms
+            })
+        };
+        let columns = self
+            .failures
+            .over_time
+            .iter()
+            .flat_map(|(code, counts)| (0..).zip(counts).map(move |one| (code, one)));
+        columns
+            .filter(|(code, (at, _))| is_explained(code, at * column_ms))
+            .map(|(_, (_, count))| count)
+            .sum()
     }
 
     /// The share of acquisitions that may fail within the run's bounds.

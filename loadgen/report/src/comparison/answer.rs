@@ -34,15 +34,23 @@ pub(crate) fn safety_line(groups: &[Group<'_>], with_counts: bool) -> String {
         let failure = group.failures(&Metric::P99).first()?.of_sides(std::slice::from_ref(&group.name));
         Some(if with_counts { format!("{failure} ({})", gravest_violation(group)?) } else { failure })
     });
-    let others = [(true, "not shown to be safe"), (false, "safe")].map(|(has_doubt, verdict)| {
-        let alike = others.iter().filter(|group| group.doubt_about_safety().is_some() == has_doubt);
-        match alike.map(|group| group.name.clone()).collect::<Vec<_>>().as_slice() {
-            [] => None,
-            [name] => Some(format!("{name} was {verdict}")),
-            names => Some(format!("{} were {verdict}", all_or(names, groups))),
-        }
+    let verdict = |group: &Group<'_>, was: &str| match group.doubt_about_safety() {
+        Some(_) => format!("{was} not shown to be safe"),
+        None => group.without_violations(was),
+    };
+    let mut alike = BTreeMap::<_, Vec<_>>::new();
+    for group in others {
+        alike.entry((group.doubt_about_safety().is_none(), verdict(group, ""))).or_default().push(group);
+    }
+    let others = alike.into_values().map(|alike| {
+        let names: Vec<String> = alike.iter().map(|group| group.name.clone()).collect();
+        format!(
+            "{} {}",
+            all_or(&names, groups),
+            verdict(alike[0], if names.len() == 1 { "was" } else { "were" })
+        )
     });
-    format!("safety: {}", failed.chain(others.into_iter().flatten()).collect::<Vec<_>>().join("; "))
+    format!("safety: {}", failed.chain(others).collect::<Vec<_>>().join("; "))
 }
 
 fn gravest_violation(group: &Group<'_>) -> Option<String> {

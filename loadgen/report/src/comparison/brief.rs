@@ -157,8 +157,8 @@ fn label(metric: &Metric) -> &'static str {
     }
 }
 
-/// Counts have no total here, because only some totals include the warm-up.
-fn cell(metric: &Metric, group: &Group<'_>) -> String {
+/// A side's figure in a table. Counts have no total here, because only some totals include the warm-up.
+pub fn cell(metric: &Metric, group: &Group<'_>) -> String {
     if let Some(count) = group.pooled(metric) {
         return match count.count {
             found @ 1.. if metric.must_be_zero() => format!("{MARK} {}", whole(found)),

@@ -92,6 +92,16 @@ impl<'a> Group<'a> {
         self.runs.iter().any(|run| !run.safety.unsafe_because().is_empty())
     }
 
+    /// What follows its name if it had no violation, and could have found one. `was` is that word, or its plural.
+    pub(crate) fn without_violations(&self, was: &str) -> String {
+        if self.runs.iter().any(|run| run.has_faults()) {
+            return format!("{was} safe");
+        }
+        // The longer words cover unplanned outages.
+        let no_faults = self.runs.iter().map(|run| run.no_faults()).max_by_key(|words| words.len());
+        format!("had no double acquisition, and {}", no_faults.unwrap_or_default())
+    }
+
     /// The stale writes that the resource refused for their fencing tokens.
     pub(crate) fn refused_writes(&self) -> u64 {
         self.runs.iter().map(|run| run.safety.refused_writes()).sum()

@@ -77,8 +77,8 @@ impl FromStr for Metric {
 impl Metric {
     pub const GRANTED: Self =
         Self::counted("granted", "acquisitions granted", |run| Some(run.granted_count()));
-    pub(crate) const P99: Self = Self::percentile("p99", "acquire p99", 0.99);
-    pub(crate) const P50: Self = Self::percentile("p50", "acquire p50", 0.5);
+    pub const P99: Self = Self::percentile("p99", "acquire p99", 0.99);
+    pub const P50: Self = Self::percentile("p50", "acquire p50", 0.5);
     pub(crate) const P90: Self = Self::percentile("p90", "acquire p90", 0.9);
     pub(crate) const RATE: Self =
         Self::measured("rate", "grants per second", Unit::PerSecond, |run| Some(run.achieved_per_s));
@@ -101,6 +101,10 @@ impl Metric {
     };
     pub(crate) const RETRIES: Self =
         Self::measured("retries", "retries per grant", Unit::Plain, |run| run.contention.retries_per_grant);
+    pub const SERVER_CPU: Self =
+        Self::measured("server_cpu", "processor time of servers", Unit::Processor, |run| {
+            run.usage.server_cpu_s
+        });
 
     pub const ALL: [Self; 25] = [
         Self::GRANTED,
@@ -135,9 +139,7 @@ impl Metric {
         Self::measured("client_cpu", "processor time of nodes", Unit::Processor, |run| {
             Some(run.usage.client_cpu_s)
         }),
-        Self::measured("server_cpu", "processor time of servers", Unit::Processor, |run| {
-            run.usage.server_cpu_s
-        }),
+        Self::SERVER_CPU,
         Self::measured("grant_cpu", "busiest server, per grant", Unit::Time, Run::grant_cpu_us),
         Self::measured("primary_share", "busiest primary, of calls", Unit::Share, |run| {
             run.primary_shares().first().copied()

@@ -26,7 +26,7 @@ mod workload;
 
 pub use answer::{answers, opening};
 pub(crate) use answer::{grant_lines, load_line, safety_line};
-pub use brief::brief;
+pub use brief::{brief, cell};
 pub use doubt::{Marks, doubt};
 pub use export::{csv, json};
 pub use files::{FileGroup, disturbed_files, file_notes, percentile_table};
@@ -45,7 +45,7 @@ pub use workload::{Varied, check_same_workload, workload_differences};
 use loadgen_record::Count;
 
 use failure::Failure;
-pub(crate) use statistics::Certainty;
+pub use statistics::Certainty;
 use statistics::{rise, shift};
 use turns::Turns;
 
@@ -294,11 +294,16 @@ fn shown_change<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<f64> {
     estimate(metric, a, b).filter(|_| has_ratio && count_alike(metric, a, b) && !a.has_failed())
 }
 
+/// The relative change from `a` to `b` in a measured figure, and how certain it is. `None` if a table shows no change.
+pub fn difference<S: Side>(metric: &Metric, a: &S, b: &S) -> Option<(f64, Certainty)> {
+    Some((shown_change(metric, a, b)?, certainty(metric, a, b)))
+}
+
 /// The cell for the difference of `b` from `a` in a measured figure. Empty if there is none. Unless it is `verbose`,
 /// it leaves doubts to the sentence of [`doubt()`].
 fn difference_cell<S: Side>(metric: &Metric, a: &S, b: &S, verbose: bool) -> String {
-    let Some(change) = shown_change(metric, a, b).map(changed) else { return String::new() };
-    let certainty = certainty(metric, a, b);
+    let Some((change, certainty)) = difference(metric, a, b) else { return String::new() };
+    let change = changed(change);
     let is_told = match certainty {
         Certainty::Undecided => verbose,
         Certainty::Untested => verbose && metric.is_claimed(),

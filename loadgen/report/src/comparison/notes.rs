@@ -60,7 +60,7 @@ pub(super) fn token_note(groups: &[Group<'_>]) -> Option<String> {
     })
 }
 
-/// What went wrong, and has no row among the figures: each cause of refusals, and the rarer violations.
+/// What went wrong, and has no row among the figures: the rarer violations, pauses, and each cause of refusals.
 pub(super) fn without_rows(groups: &[Group<'_>]) -> Vec<String> {
     let violations = |run: &Run| {
         let rare = run
@@ -71,7 +71,15 @@ pub(super) fn without_rows(groups: &[Group<'_>]) -> Vec<String> {
     };
     let refusals =
         |run: &Run| run.failed.iter().map(|(code, count)| (run.refusal_cause(code), *count)).collect();
-    [by_kind(groups, "Violations", violations), by_kind(groups, "Not granted", refusals)].concat()
+    let pauses = groups.iter().flat_map(|group| {
+        let longest =
+            |run: &&&Run| run.pauses().iter().map(|pause| (!pause.is_over, pause.length_ms())).max();
+        let pauses =
+            group.runs.iter().max_by_key(longest).map(|run| run.pauses_in_words()).unwrap_or_default();
+        pauses.into_iter().map(|pause| format!("With {}, grants {pause}", group.name))
+    });
+    [by_kind(groups, "Violations", violations), pauses.collect(), by_kind(groups, "Not granted", refusals)]
+        .concat()
 }
 
 /// A sentence for each kind that `counts` finds in a run, with its sum in each group.

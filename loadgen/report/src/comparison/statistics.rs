@@ -22,7 +22,7 @@ const PAIRED_RUNS_MAX: usize = 101;
 
 /// The decision about a difference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Certainty {
+pub enum Certainty {
     /// More than noise, even for a reader who looks at all figures.
     Shown,
     /// More than noise, for a question about this figure alone.

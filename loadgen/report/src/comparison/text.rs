@@ -79,9 +79,10 @@ fn safety(group: &Group<'_>) -> String {
     }
     match group.refused_writes() {
         _ if group.doubt_about_safety().is_some() => "was not shown to be safe".to_owned(),
-        0 => "was safe".to_owned(),
+        0 => group.without_violations("was"),
         refused => format!(
-            "was safe because the resource checks tokens ({} refused)",
+            "{} because the resource checks tokens ({} refused)",
+            group.without_violations("was"),
             counted(refused, "stale write")
         ),
     }

@@ -32,7 +32,8 @@ const VARIABLE: [&str; 22] = [
     "columns",
 ];
 /// The fields of `parameters` that depend on the lock, or follow from others. A comparison points them out.
-const NOT_WORK: [&str; 8] = [
+const NOT_WORK: [&str; 9] = [
+    "aim",
     "replay",
     "pairs",
     "pairs_left_out",

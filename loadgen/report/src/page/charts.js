@@ -19,7 +19,6 @@ const kinds = {
   percentiles: { x: percentile, splits: percentileTicks, y: time, log: true, title: "latency by percentile" },
   time: { x: (s) => s + " s", y: time, log: true, title: "latency over time", lanes: true },
   rate: { x: (s) => s + " s", y: rate, log: false, title: "outcome of the acquisitions due in each second", lanes: true },
-  count: { x: (s) => s + " s", y: (count) => Number.isInteger(count) ? String(count) : "", log: false, lanes: true },
   renewals: { x: (s) => s + " s", y: rate, log: false, title: "renewals per second", lanes: true },
 };
 

@@ -137,7 +137,7 @@ pub(super) fn run_charts(record: &Record) -> Value {
         series("slowest grant", Style::Dots(GREEN), columns.slowest()),
         perfect_p99(&axis, &[record]),
     ];
-    let lanes = [fault_lanes(record, ""), outage_lanes(record, "")].concat();
+    let lanes = [fault_lanes(record, ""), outage_lanes(record, ""), pause_lanes(&[record], "")].concat();
     json!({
         "percentiles": percentiles(&curves.collect::<Vec<_>>()),
         "time": chart(axis.seconds(), times),
@@ -210,29 +210,6 @@ pub(super) fn grants_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Va
     chart
 }
 
-/// One chart with the stale writes that the resource has accepted from each group's first run so far.
-pub(super) fn stale_writes_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
-    let axis = TimeAxis::of(&records.concat());
-    let seconds = || axis.seconds().chain([axis.length_s]);
-    let so_far = |record: &Record| {
-        let kind = ViolationKind::StaleWriteAccepted;
-        let times_s: Vec<f64> = violations(record, kind).map(|[at_s, _]| at_s).collect();
-        // A record has only the first violations of a kind, so the line ends with them.
-        let has_all = record.violations.seen.get(&kind).is_none_or(|seen| *seen == times_s.len() as u64);
-        let until = |second| times_s.iter().filter(|at_s| **at_s <= f64::from(second)).count();
-        seconds()
-            .map(until)
-            .map(|count| (has_all || count < times_s.len()).then_some(count))
-            .collect::<Vec<_>>()
-    };
-    let lines = groups.iter().zip(records).enumerate().filter_map(|(colour, (group, records))| {
-        Some(series(&group.name, Style::Solid(colour), so_far(records.first()?)))
-    });
-    let mut chart = chart(seconds(), lines);
-    chart["lanes"] = json!([]);
-    chart
-}
-
 /// The percentiles of HDR files: a line for the valid files of each group, and one for its invalid files.
 pub(super) fn file_chart(groups: &[FileGroup<'_>]) -> Value {
     let curves = groups.iter().enumerate().flat_map(|(colour, group)| {
@@ -259,7 +236,7 @@ fn perfect_p99(axis: &TimeAxis, records: &[&Record]) -> Value {
     series(&format!("p99, {PERFECT_QUEUE}"), Style::Limit, p99s_ms)
 }
 
-/// The faults of the first run, and for each group the outages that no fault explains, and its violations.
+/// The faults of the first run, and for each group the outages that no fault explains, its pauses and its violations.
 fn comparison_lanes(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Vec<Value> {
     let all = records.concat();
     // Some locks cannot have some faults, and each seed has its own times.
@@ -272,6 +249,7 @@ fn comparison_lanes(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Vec<Value
     for (group, records) in groups.iter().zip(records) {
         let unplanned = records.iter().filter(|record| record.faults.is_empty());
         lanes.extend(unplanned.flat_map(|record| outage_lanes(record, &format!(", {}", group.name))).take(3));
+        lanes.extend(pause_lanes(records, &format!(", {}", group.name)));
         for kind in [ViolationKind::ExclusionViolation, ViolationKind::StaleWriteAccepted] {
             let spans: Vec<[f64; 2]> = records.iter().flat_map(|record| violations(record, kind)).collect();
             if !spans.is_empty() {
@@ -297,6 +275,20 @@ fn outage_lanes(record: &Record, suffix: &str) -> Vec<Value> {
         })
     });
     lanes(spans)
+}
+
+/// A lane for each cause for which grants paused.
+fn pause_lanes(records: &[&Record], suffix: &str) -> Vec<Value> {
+    let spans = records.iter().flat_map(|Record { run, .. }| {
+        run.pauses().iter().map(move |pause| {
+            let cause =
+                run.pause_cause(pause).map_or_else(|| "cause unknown".to_owned(), |cause| cause.brief);
+            (format!("no grants ({cause}){suffix}"), (pause.start_ms as f64, pause.end_ms as f64))
+        })
+    });
+    let mut lanes = lanes(spans);
+    lanes.iter_mut().for_each(|lane| lane["bad"] = true.into());
+    lanes
 }
 
 /// Collects spans in milliseconds by their names.

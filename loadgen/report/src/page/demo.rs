@@ -1,130 +1,142 @@
-//! The page of `loadgen demo`.
+//! The page of `loadgen demo`. Its answer fits one printed page, and the acts follow.
 
 use std::path::{Path, PathBuf};
 
-use loadgen_record::Error;
+use loadgen_record::text::{counted, length, time};
+use loadgen_record::{Error, Run};
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
-use super::charts::{grants_chart, stale_writes_chart};
-use super::top::origin;
-use super::{BY_DUE_TIME, PERFECT_QUEUE, Saved, banners, link, page, remark, write};
-use crate::comparison::Group;
-use crate::summary::workload;
+use super::charts::grants_chart;
+use super::lifelines::gravest_lifelines;
+use super::top::{machine, servers};
+use super::{Saved, banners, link, page, write};
+use crate::comparison::{Group, Side};
+use crate::summary::requests;
 use crate::table::Table;
-
-const STALE_WRITES: &str = "A late write comes from a former holder, after the next holder has written. Each one that \
-    the ledger accepts can book a payment twice. A line ends at its hundredth write.";
 
 /// All that the demo has shown.
 pub struct Demo<'a> {
-    /// The load, if all acts have the same.
-    pub load: Option<String>,
-    /// What a user gains and pays.
+    pub title: String,
+    /// What a user gains, pays, and must do.
+    pub answer: [String; 3],
+    /// See [`conditions`].
+    pub conditions: Vec<(&'static str, String)>,
+    /// The figures behind the answer. No other part of the page repeats them.
     pub balance: Table,
-    /// What that table cannot tell, and why its figures have a mark.
+    /// How to read that table.
     pub notes: Vec<String>,
-    /// An introduction, and what other locks can do.
-    pub other_ways: &'a [&'a str],
-    pub acts: Vec<Act<'a>>,
+    pub sections: Vec<Section<'a>>,
 }
 
-/// One load of the demo, and what it has shown.
-pub struct Act<'a> {
+/// One act of the demo.
+pub struct Section<'a> {
     pub title: &'static str,
-    /// Paragraphs about the load.
-    pub story: Vec<String>,
-    pub table: Table,
-    pub conclusion: String,
-    pub chart: ActChart,
+    pub story: String,
+    pub chart: Option<Chart>,
     pub groups: Vec<Group<'a>>,
     pub folders: &'a [PathBuf],
 }
 
-/// The chart of an act, which has a line for each lock.
+/// The picture of an act.
 #[derive(Clone, Copy)]
-pub enum ActChart {
+pub enum Chart {
     /// The granted acquisitions, by the second in which they were due.
     Grants,
-    /// The running total of the stale writes that were accepted.
-    StaleWrites,
+    /// Who held a name when, around the gravest violation of each lock.
+    Holders,
+    /// The longest waits over time.
+    Waits,
     Percentiles,
 }
 
-/// Writes the page: the balance, and then each act.
+/// The load, the machine and the network, each with its name. `faulty` is a run of leasehold with the load of the acts
+/// with faults. `calm` has one run of each lock without faults, and ends with that of leasehold.
+pub fn conditions(faulty: &Run, calm: &[Run]) -> Vec<(&'static str, String)> {
+    let load = |run: &Run| {
+        let [ttl, wait] = [run.parameters.ttl_ms, run.parameters.wait_ms].map(length);
+        format!("{}; {}, TTL {ttl}, waits up to {wait}", requests(run, ""), counted(run.nodes.into(), "node"))
+    };
+    let Some(ours) = calm.last() else { return Vec::new() };
+    let mut conditions = if load(faulty) == load(ours) {
+        vec![("load", load(ours))]
+    } else {
+        vec![("load with faults", load(faulty)), ("load without", load(ours))]
+    };
+    let mut versions: Vec<String> =
+        calm.iter().filter_map(|run| Some(run.environment.server.as_ref()?.version.clone())).collect();
+    versions.retain(|version| !servers(ours).contains(version));
+    let (date, others) = (
+        ours.started.split('T').next().unwrap_or_default(),
+        versions.iter().map(|version| format!(", {version}")),
+    );
+    conditions.push((
+        "machine",
+        format!("{}; {}{}; {date}", machine(ours), servers(ours), others.collect::<String>()),
+    ));
+    let network = ours.round_trip_us.map_or_else(
+        || "none, since nodes and servers share this machine; --latency adds a round trip".to_owned(),
+        |us| format!("one machine, with round trips of {} through --latency", time(us * 1e3)),
+    );
+    conditions.push(("network", network));
+    conditions
+}
+
+/// Writes the page: the answer, and then each act.
 pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
     let (mut charts, mut sections) = (Map::new(), Vec::new());
-    for act in &demo.acts {
-        let saved = Saved::read(act.folders)?;
-        let (data, figure) = chart(act, &saved, charts.len());
-        charts.insert(charts.len().to_string(), data);
-        sections.push(html! {
-            h2 { (act.title) }
-            p.answer { (act.conclusion) }
-            @for paragraph in &act.story { p { (paragraph) } }
-            (act.table.html())
-            @if has_chart(act) { (figure) }
-            (reports(act, &saved, file))
-        });
+    for section in &demo.sections {
+        let saved = Saved::read(section.folders)?;
+        sections.push(html! { section {
+            h2 { (section.title) }
+            p { (section.story) }
+            @if let Some(chart) = section.chart { (picture(chart, &section.groups, &saved, &mut charts)) }
+            p.note { "Reports with all figures: " @for group in &section.groups {
+                (group.name()) @for (number, (folder, _)) in (1..).zip(saved.of(group)) { " " a href=(link(file, folder)) { "run " (number) } } ". "
+            } }
+        } });
     }
-    let runs: Vec<_> =
-        demo.acts.iter().flat_map(|act| &act.groups).flat_map(|group| group.runs.clone()).collect();
-    let title = "leasehold against plain Redis";
     let body = html! {
-        header {
-            p.over { "loadgen demo" }
-            h1 { (title) }
-            @if let Some(load) = &demo.load { p.load { (load) } }
-            @for act in &demo.acts { (banners(&act.groups)) }
+        header.demo {
+            h1 { (demo.title) }
+            @for section in &demo.sections { (banners(&section.groups[1..])) }
+            @for sentence in &demo.answer { p.answer { (sentence) } }
+            dl { @for (name, text) in &demo.conditions { dt { (name) } dd { (text) } } }
             (demo.balance.html())
-            @for note in &demo.notes { (remark(Some(note.clone()))) }
-            @if let Some((introduction, ways)) = demo.other_ways.split_first() {
-                p { (introduction) }
-                ul { @for way in ways { li { (way) } } }
-            }
-            (origin(&runs[runs.len().saturating_sub(1)..]))
+            p.note { (demo.notes.join(" ")) }
         }
         @for section in sections { (section) }
     };
-    write(file, &page(title, &body, &Value::Object(charts)))
+    write(file, &page(&demo.title, &body, &Value::Object(charts)))
 }
 
-/// Whether the act's chart has anything to show.
-fn has_chart(act: &Act<'_>) -> bool {
-    act.groups.iter().flat_map(|group| &group.runs).any(|run| match act.chart {
-        ActChart::StaleWrites => run.safety.stale_writes_accepted.count > 0,
-        ActChart::Grants | ActChart::Percentiles => run.granted > 0,
-    })
-}
-
-/// The data of an act's chart, and its place on the page under this key.
-fn chart(act: &Act<'_>, saved: &Saved<'_>, key: usize) -> (Value, Markup) {
-    let (groups, records) = (&act.groups, saved.records(&act.groups));
-    let (data, kind, title, note) = match act.chart {
-        ActChart::Grants => (
-            grants_chart(groups, &records),
-            "rate",
-            "granted, of the acquisitions due in each second",
-            BY_DUE_TIME,
-        ),
-        ActChart::StaleWrites => (
-            stale_writes_chart(groups, &records),
-            "count",
-            "late writes that the ledger has accepted so far",
-            STALE_WRITES,
-        ),
-        ActChart::Percentiles => {
-            (saved.charts(groups)["percentiles"].take(), "percentiles", "wait by percentile", PERFECT_QUEUE)
+/// An act's picture, unless it would be empty. The data of a chart goes into `charts`.
+fn picture(chart: Chart, groups: &[Group<'_>], saved: &Saved<'_>, charts: &mut Map<String, Value>) -> Markup {
+    let records = saved.records(groups);
+    let (data, kind, title) = match chart {
+        Chart::Holders => {
+            let firsts = groups
+                .iter()
+                .zip(&records)
+                .filter_map(|(group, records)| Some((group.name(), *records.first()?)));
+            return gravest_lifelines(&firsts.collect::<Vec<_>>());
+        }
+        Chart::Grants => {
+            (grants_chart(groups, &records), "rate", "granted, of the acquisitions due in each second")
+        }
+        Chart::Waits => {
+            let mut all = saved.charts(groups);
+            all["time"]["lanes"] = all["lanes"].take();
+            (all["time"].take(), "time", "the longest waits in each second")
+        }
+        Chart::Percentiles => {
+            (saved.charts(groups)["percentiles"].take(), "percentiles", "wait by percentile")
         }
     };
-    (data, html! { div.chart data-chart=(key) data-kind=(kind) data-title=(title) {} p.note { (note) } })
-}
-
-/// Links to the pages of an act's runs.
-fn reports(act: &Act<'_>, saved: &Saved<'_>, file: &Path) -> Markup {
-    html! {
-        @for group in &act.groups { @for (folder, record) in saved.of(group) {
-            p.note { a href=(link(file, folder)) { "The report of " (group.name) } ". " (workload(&record.run)) "." }
-        } }
+    if data["series"].as_array().is_none_or(Vec::is_empty) {
+        return html! {};
     }
+    let key = charts.len().to_string();
+    charts.insert(key.clone(), data);
+    html! { div.chart data-chart=(key) data-kind=(kind) data-title=(title) {} }
 }

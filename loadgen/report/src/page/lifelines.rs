@@ -49,6 +49,28 @@ pub(super) fn lifelines(record: &Record) -> Markup {
         p { @for (at, (kind, count)) in violations.seen.iter().enumerate() {
             @if at > 0 { "; " } (kind.name()) ": " b { (whole(*count)) }
         } "." }
+        (legend())
+        @for incident in &incidents { (picture(record, incident)) }
+    }
+}
+
+/// The gravest incident of each of these runs, under its name. Empty if they have none.
+pub(super) fn gravest_lifelines(records: &[(&str, &Record)]) -> Markup {
+    let gravest = records.iter().filter_map(|(name, record)| {
+        let rank = |incident: &Incident<'_>| {
+            (incident.violation.kind, !incident.kinds.contains(&ViolationKind::StaleWriteRefused))
+        };
+        Some((name, record, incidents(record).into_iter().min_by_key(rank)?))
+    });
+    let gravest: Vec<_> = gravest.collect();
+    html! {
+        @if !gravest.is_empty() { (legend()) }
+        @for (name, record, incident) in &gravest { h3 { (name) } (picture(record, incident)) }
+    }
+}
+
+fn legend() -> Markup {
+    html! {
         div.legend aria-hidden="true" {
             span.key { svg.swatch { line.waiting x1="1" y1="5" x2="27" y2="5" {} } "waits" }
             span.key { svg.swatch { rect.valid x="1" y="1" width="26" height="8" rx="2" {} } "lease is valid by the holder's clock" }
@@ -57,7 +79,6 @@ pub(super) fn lifelines(record: &Record) -> Markup {
             span.key { svg.swatch { circle.act cx="14" cy="5" r="3.5" {} } "last write" }
             span.key { svg.swatch { line.deadline x1="14" y1="0" x2="14" y2="10" {} } "deadline" }
         }
-        @for incident in &incidents { (picture(record, incident)) }
     }
 }
 

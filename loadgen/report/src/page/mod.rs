@@ -16,7 +16,9 @@ use std::path::{Path, PathBuf};
 use std::slice;
 
 use loadgen_record::text::{DOUBT, percent};
-use loadgen_record::{Error, Exit, Phase, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts};
+use loadgen_record::{
+    Doubt, Error, Exit, Phase, REPORT_FILE, Record, Run, conclusion, is_peer, title, verdicts,
+};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use serde_json::Value;
 
@@ -30,7 +32,7 @@ use crate::summary::{
 };
 use crate::table::Table;
 use charts::{comparison_charts, file_chart, run_charts};
-pub use demo::{Act, ActChart, Demo, write_demo};
+pub use demo::{Chart, Demo, Section, conditions, write_demo};
 use lifelines::lifelines;
 pub(crate) use percentile_chart::percentile_chart;
 use renewal_chart::renewal_chart;
@@ -298,7 +300,7 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
         ul { @for sentence in sentences(groups).into_iter().chain(notes(groups)) { li { (sentence) } } }
         h2 { "Runs" }
         div.scroll { table.runs {
-            thead { tr { th { "run" } th { "seed" } th { "granted" } th { "safe" } th { "verdict" } } }
+            thead { tr { th { "run" } th { "seed" } th { "granted" } th { "violations" } th { "verdict" } } }
             tbody { @for group in groups { @for (folder, record) in saved.of(group) {
                 @let run = &record.run;
                 @let [served, _, safe] = verdicts(run);
@@ -310,7 +312,7 @@ pub fn write_comparison(folders: &[PathBuf], groups: &[Group<'_>], file: &Path) 
                     }
                     td { (run.seed) }
                     td.bad[!run.was_served()] title=(served.reason) { (percent(run.granted_count().rate)) }
-                    td.bad[safe.passed == Some(false)] { (safe.answer()) }
+                    td.bad[safe.passed == Some(false)] { @if safe.passed == Some(false) { "yes" } @else if Doubt::of(run).is_some() { "-" } @else { "none" } }
                     td { (conclusion(run)) }
                 }
             } } }

@@ -13,6 +13,7 @@ mod gates;
 mod meanings;
 mod one_figure;
 mod pages;
+mod pauses;
 mod percentile_chart;
 mod screen;
 mod sweep;
@@ -128,6 +129,7 @@ fn run() -> Run {
             pairs_left_out: false,
             poll_us: None,
             faults: vec![pause("node 3", 4_000, 6_500), pause("node 9", 12_000, 7_000)],
+            aim: None,
             faults_left_out: Vec::new(),
             faults_cut_off: Vec::new(),
             targets_left_out: Vec::new(),
@@ -169,6 +171,7 @@ fn run() -> Run {
         grantable: None,
         cut_off: None,
         faults_off_plan: None,
+        grant_pauses: None,
         failed: BTreeMap::from([("held".to_owned(), 30), ("no_quorum".to_owned(), 9)]),
         failures: Failures::default(),
         bounds: Bounds { min_granted: 0.99, max_p99_us: None, must_show_safety: false },

@@ -1,63 +1,57 @@
-//! `loadgen demo`: compares Redis's plain lock with leasehold, in one act for each reason to choose leasehold.
+//! `loadgen demo`: answers whether to switch from another lock to leasehold.
 //!
-//! - `acts`: the load of each act, and what it says. `own`: the acts for a user's own load.
-//! - `balance`: the last table, with what a user gains and pays.
+//! - `plans`: the load and the faults of each act. `acts`: what each says.
+//! - `balance`: what a user gains and pays, as a table and as three sentences.
 
 mod acts;
 mod balance;
-mod own;
+mod plans;
 #[cfg(test)]
 mod tests;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use clap::Args;
 use loadgen_engine::coordinator::Watch;
-use loadgen_engine::locks::{Driver, LEASEHOLD, REDIS_PLAIN};
+use loadgen_engine::locks::{Driver, LEASEHOLD};
 use loadgen_engine::plan::Plan;
 use loadgen_engine::system::process::Interrupts;
 use loadgen_engine::system::was_interrupted;
-use loadgen_record::text::{Layout, wrapped};
+use loadgen_record::text::{Layout, counted, wrapped};
 use loadgen_record::{DEMO_PAGE, Error, Exit, Run, demo_folder};
 use loadgen_report::comparison::Group;
-use loadgen_report::{Act, Demo, brief_load, debug_build, doubt_about_times, write_demo};
+use loadgen_report::{Demo, Section, conditions, write_demo};
 
-use super::options::{LoadArgs, ServerArgs, WatchArgs, with_default};
+use super::options::{LoadArgs, LockParser, ServerArgs, WatchArgs, with_default};
 use crate::commands::series::{run_all, turn_of};
-use acts::Script;
-use balance::{OTHER_WAYS, balance};
+use acts::Act;
+use balance::Balance;
 
-/// The locks of every act, in the order of the tables' columns.
-const LOCKS: [Driver; 2] = [REDIS_PLAIN, LEASEHOLD];
-
-/// The runs of an act, one for each of [`LOCKS`].
-type Runs = [Run; 2];
-
-/// The length of a run's measured part, unless the user or the load sets it.
-const DURATION: Duration = Duration::from_secs(12);
+/// About what a run takes beyond its load: servers and nodes start, and the last holders finish.
+const OVERHEAD_S: f64 = 1.0;
 
 #[derive(Debug, Args)]
-#[command(mut_arg("duration", |option| option.help("Length of each run's measured part [default: 12s]")))]
+#[command(mut_arg("duration", |option| option.help("Length of each run without faults [default: what a p99 needs, 3s to 15s]")))]
 #[command(mut_args = with_default, after_help = "\
 Examples:
-  loadgen demo                                                     three built-in loads, in 80 s
+  loadgen demo                                                     built-in loads, in under two minutes
   loadgen demo --rate 200 --keys 1000 --skew hot:10% --hold 30ms   your own load
-  loadgen demo --trace access.log.gz --hold 20ms --duration 30s    your own traffic
+  loadgen demo --trace access.log.gz --hold 20ms --from 14:05      your own traffic
+  loadgen demo --lock 'mine=exec:python3 mine.py'                  your own lock in place of plain Redis
 
-Any option of the load except --duration replaces the built-in loads. Your load then runs six times: on plain Redis and \
-on leasehold, with a lost server, with paused holders, and calm. Without --duration, a trace runs to its end, and other \
-loads run for longer than 12 s where a pause or a p99 needs it.
-
-Of the built-in loads, the lost server takes two thirds of --duration, or at least 20s on Docker. The busy name takes at \
-most 10s.
+Any option of the load except --duration replaces the built-in loads. An act with faults takes as long as its faults \
+need, and repeats a trace that is shorter.
 
 `loadgen compare` on the demo's folder compares the runs with paused holders. The other runs are in its \
-folders server-crash, and hot-name or calm.
+folders server-crash, patch-night, paused-waiter and calm.
 
 The exit status is 3 if leasehold was not safe, and 4 if the demo was interrupted.")]
 pub(crate) struct DemoArgs {
+    /// The lock that you would switch from
+    #[arg(long, value_parser = LockParser, default_value = "redis-plain")]
+    pub(crate) lock: Driver,
     /// Seed of all random choices
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub(crate) seed: u64,
@@ -71,98 +65,98 @@ pub(crate) struct DemoArgs {
 }
 
 pub(crate) fn run(args: &DemoArgs) -> Result<Exit, Error> {
-    loadgen_record::check_writable(&args.out)?;
-    // A wrong --duration must not end the demo after its first act.
-    let is_own = LoadArgs { duration: None, ..args.load.clone() } != LoadArgs::default();
-    let (scripts, plans) =
-        if is_own { (&own::ACTS, own::plans(args)?) } else { (&acts::ACTS, built_in_plans(args)?) };
-    let watch = args.watch.start(&ServerArgs::default())?;
-    if is_own {
-        let length_s =
-            plans.iter().map(|plan| plan.load.length_ns() as f64 / 1e9).sum::<f64>() * LOCKS.len() as f64;
-        watch.tell(format_args!(
-            "6 runs, which take at least {:.1} minutes; --duration shortens them",
-            length_s / 60.0
-        ));
+    if args.lock == LEASEHOLD {
+        return Err(
+            "the demo compares leasehold with another lock; give --lock that one, such as rslock".into()
+        );
     }
+    loadgen_record::check_writable(&args.out)?;
+    // A wrong option must not end the demo after its first act.
+    let plans = plans::of(args)?;
+    let watch = args.watch.start(&ServerArgs::default())?;
+    say!("{}", wrapped(&announcement(&plans, args.lock), 0));
     let folder = args.out.join(demo_folder(SystemTime::now(), args.seed));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut interrupts = runtime.block_on(async { Interrupts::new() })?;
     let mut all = Vec::new();
-    for (script, plan) in scripts.iter().zip(&plans) {
-        let Some(played) = runtime.block_on(play(script, plan, &folder, &watch, &mut interrupts))? else {
+    for (act, plan) in Act::ALL.into_iter().zip(&plans) {
+        let Some(played) = runtime.block_on(play(act, plan, args.lock, &folder, &watch, &mut interrupts))?
+        else {
             log!("interrupted before the end; what was measured is in\n{}", folder.display());
             return Ok(Exit::Undecided);
         };
         all.push(played);
     }
-    let [crash, pauses, calm] = [0, 1, 2].map(|at| &all[at].runs);
-    let own_notes =
-        is_own.then(|| [own::notes(crash, pauses, calm), Vec::from_iter(debug_build(&calm[0]))].concat());
+    let runs = Act::ALL.map(|act| &all[act as usize].runs[..]);
+    let balance = Balance::of(args.lock, runs);
+    let [patch_night, calm] = [Act::PatchNight, Act::Calm].map(|act| &runs[act as usize][..2]);
     let demo = Demo {
-        load: is_own.then(|| format!("load: {}", brief_load(&calm[0]))),
-        balance: balance(crash, pauses, calm, is_own),
-        notes: own_notes.into_iter().flatten().chain(doubt_about_times(&Vec::from_iter(calm))).collect(),
-        other_ways: &OTHER_WAYS,
-        acts: all.iter().map(Played::act).collect(),
+        title: format!("Should we switch from {} to leasehold?", args.lock.title),
+        answer: balance.sentences(),
+        conditions: conditions(&patch_night[1], calm),
+        balance: balance.table(Layout::File),
+        notes: balance.notes.clone(),
+        sections: all.iter().map(Played::section).collect(),
     };
-    let load = demo.load.as_deref().map(|load| wrapped(load, 2)).unwrap_or_default();
-    let notes = demo.notes.iter().cloned().chain([OTHER_WAYS.join(" ")]).map(|note| wrapped(&note, 0));
-    say!("{load}{}{}", demo.balance.laid_out(Layout::Terminal), notes.collect::<String>());
     let page = folder.join(DEMO_PAGE);
-    write_demo(&demo, &page)?;
-    say!("For a browser:\n{}", page.display());
-    // A busy machine affects latencies, but not whether leasehold is safe.
-    let is_safe = all.iter().all(|Played { runs: [_, ours], .. }| Exit::of(ours) != Exit::Unsafe);
-    Ok(if is_safe { Exit::Fine } else { Exit::Unsafe })
+    let conditions: String =
+        demo.conditions.iter().map(|(name, text)| wrapped(&format!("{name}: {text}"), 2)).collect();
+    let table = balance.table(Layout::Terminal).laid_out(Layout::Terminal);
+    say!("{conditions}\n{table}\n{}", wrapped(&demo.notes.join(" "), 0));
+    // A full disk must not lose the answer.
+    let written = write_demo(&demo, &page).inspect(|()| say!("For a browser:\n{}\n", page.display()));
+    say!("{}", demo.answer.iter().map(|sentence| wrapped(sentence, 2)).collect::<String>().trim_end());
+    written?;
+    let mut ours = runs.into_iter().flatten().filter(|run| run.lock == LEASEHOLD.id);
+    Ok(if ours.any(|run| Exit::of(run) == Exit::Unsafe) { Exit::Unsafe } else { Exit::Fine })
 }
 
-fn built_in_plans(args: &DemoArgs) -> Result<Vec<Plan>, Error> {
-    let plan = |load: &LoadArgs| {
-        load.plan_of(load.scenario(&WatchArgs::default())?, &ServerArgs::default(), LEASEHOLD, args.seed)
-    };
-    acts::loads(args.load.duration.unwrap_or(DURATION)).iter().map(plan).collect()
+/// Says what is compared, and how long that takes.
+fn announcement(plans: &[Plan], rival: Driver) -> String {
+    let runs = Act::ALL.map(|act| 2 * act.turns(rival));
+    let run_s = plans.iter().map(|plan| plan.load.length_ns() as f64 / 1e9 + OVERHEAD_S);
+    let minutes = run_s.zip(runs).map(|(run_s, runs)| run_s * f64::from(runs)).sum::<f64>() / 60.0;
+    let runs = counted(runs.into_iter().map(u64::from).sum(), "run");
+    format!("{} against leasehold, in five acts: {runs}, which take about {minutes:.1} minutes.", rival.title)
 }
 
-/// Runs both locks, and prints the act. `None` if it was interrupted.
+/// Prints the act, and runs both locks by turns. `None` if it was interrupted.
 async fn play(
-    script: &'static Script,
+    act: Act,
     plan: &Plan,
+    rival: Driver,
     demo: &Path,
     watch: &Watch,
     interrupts: &mut Interrupts,
 ) -> Result<Option<Played>, Error> {
     let (story, folder) =
-        ((script.story)(plan), script.folder.map_or_else(|| demo.to_owned(), |own| demo.join(own)));
-    say!("{}\n", script.title);
-    story.iter().for_each(|paragraph| say!("{}", wrapped(paragraph, 0)));
+        (act.story(plan, rival), act.folder().map_or_else(|| demo.to_owned(), |own| demo.join(own)));
+    say!("{}\n{}", act.title(), wrapped(&story, 0));
     fs::create_dir_all(&folder)?;
-    let (turn, start) = (turn_of(plan, &LOCKS, 0), |plan: &Plan| ServerArgs::default().start(plan));
-    let (runs, folders, outcome) = run_all(turn, start, 1, &folder, watch, interrupts).await;
+    let turns: Vec<Plan> =
+        (0..act.turns(rival)).flat_map(|turn| turn_of(plan, &[rival, LEASEHOLD], turn)).collect();
+    let (count, start) = (turns.len(), |plan: &Plan| ServerArgs::default().start(plan));
+    let (runs, folders, outcome) = run_all(turns, start, 1, &folder, watch, interrupts).await;
     was_interrupted(outcome)?;
-    let Some(runs) = Runs::try_from(runs).ok().filter(|runs| runs.iter().all(|run| run.complete)) else {
-        return Ok(None);
-    };
-    say!("\n{}{}", script.table(&runs).laid_out(Layout::Terminal), wrapped(&(script.conclusion)(&runs), 0));
-    Ok(Some(Played { script, story, runs, folders }))
+    watch.tell(format_args!(""));
+    let is_complete = runs.len() == count && runs.iter().all(|run| run.complete);
+    Ok(is_complete.then_some(Played { act, story, runs, folders }))
 }
 
-/// An act that both locks have completed.
+/// An act that both locks have completed. The first run is that of the other lock, and the second that of leasehold.
 struct Played {
-    script: &'static Script,
-    story: Vec<String>,
-    runs: Runs,
+    act: Act,
+    story: String,
+    runs: Vec<Run>,
     folders: Vec<PathBuf>,
 }
 
 impl Played {
-    fn act(&self) -> Act<'_> {
-        Act {
-            title: self.script.title,
+    fn section(&self) -> Section<'_> {
+        Section {
+            title: self.act.title(),
             story: self.story.clone(),
-            table: self.script.table(&self.runs),
-            conclusion: (self.script.conclusion)(&self.runs),
-            chart: self.script.chart,
+            chart: self.act.chart(),
             groups: Group::by_lock(&self.runs),
             folders: &self.folders,
         }

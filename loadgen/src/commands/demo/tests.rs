@@ -1,125 +1,194 @@
 //! The demo's claims follow from what it counted.
 
 use std::path::Path;
-use std::time::Duration;
 
+use clap::Parser as _;
 use loadgen_engine::checker::{Checker, Machines};
-use loadgen_record::{Count, Latency, Run, Server, read_run};
+use loadgen_engine::locks::{Driver, LEASEHOLD, REDIS_PLAIN};
+use loadgen_record::text::Layout;
+use loadgen_record::{Aim, Count, GrantPause, Latency, Outage, OutageKind, Run, Server, read_run};
 
-use super::acts::{ACTS, crashes};
-use super::balance::balance;
-use super::{Runs, own};
+use super::acts::Act;
+use super::balance::Balance;
+use super::plans;
+use crate::commands::{Cli, Command};
 
-/// Runs in which plain Redis has these violations, and both locks have these median and slowest waits.
-fn runs(violations: u64, waits_ms: [[f64; 2]; 2]) -> Runs {
-    let like =
-        read_run(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../verify/released/e3ac7e3/data/run")).unwrap();
-    [(violations, 1, waits_ms[0]), (0, 3, waits_ms[1])].map(|(violations, servers, [p50_ms, p99_ms])| {
-        let mut run = Run {
-            valid: true,
-            invalid_because: Vec::new(),
-            attempted: 1_000,
-            granted: 1_000,
-            ..like.clone()
+/// The runs of all acts, by turns, in which the locks differ only in their servers.
+struct Runs(Driver, [Vec<Run>; 5]);
+
+impl Runs {
+    fn against(rival: Driver) -> Self {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../verify/released/e3ac7e3/data/run");
+        let like = read_run(&folder).unwrap();
+        let run = |act: Act, at: u32| {
+            let (lock, servers) = [(rival, 1), (LEASEHOLD, 3)][at as usize % 2];
+            let mut run = Run {
+                valid: true,
+                invalid_because: Vec::new(),
+                attempted: 1_000,
+                granted: 1_000,
+                ..like.clone()
+            };
+            (run.lock, run.started) = (lock.id.to_owned(), format!("2027-01-01T00:00:{at:02}Z"));
+            run.safety = Checker::new(Machines::ONE).finish().safety;
+            (run.safety.exposure, run.safety.stale_holder_overlaps) =
+                (Count::new(100, 1_000), Count::new(1, 1_000));
+            (run.servers, run.offered_per_s) = (Some(vec![Server::default(); servers]), 100.0);
+            (run.usage.server_cpu_s, run.contention.met_a_holder) = (Some(0.5), Some(Count::new(9, 1_000)));
+            run.latency_us.acquire = Latency { p50: Some(300.0), p99: Some(9e3), ..Latency::default() };
+            (run.parameters.aim, run.parameters.hold_us, run.bounds.min_granted) = (Some(Aim::Load), 1, 0.99);
+            run.parameters.faults.truncate(usize::from(act != Act::Calm));
+            run.parameters
+                .faults
+                .iter_mut()
+                .for_each(|fault| (fault.fault, fault.at_ms) = ("pause-node".to_owned(), 1_000));
+            run
         };
-        run.safety = Checker::new(Machines::ONE).finish().safety;
-        run.safety.exposure = Count::new(100, 1_000);
-        run.safety.exclusion_violations = Count::new(violations, 1_000);
-        run.safety.done_twice = Some(Count::new(violations, 1_000));
-        run.latency_us.acquire =
-            Latency { p50: Some(p50_ms * 1e3), p99: Some(p99_ms * 1e3), ..Latency::default() };
-        run.servers = Some(vec![Server::default(); servers]);
-        (run.usage.server_cpu_s, run.usage.busiest_server_cpu_s) = (Some(0.9), Some(0.3));
-        run
-    })
-}
-
-/// The heading above the row whose name has these words, and its cells.
-fn found(runs: &Runs, words: &str) -> String {
-    found_for(false, runs, words)
-}
-
-fn found_for(is_own: bool, runs: &Runs, words: &str) -> String {
-    let rows = balance(runs, runs, runs, is_own).rows;
-    let at = rows.iter().position(|row| row[0].contains(words)).unwrap();
-    let heading = rows[..at].iter().rfind(|row| row[1].is_empty()).unwrap();
-    format!("{}: {}, {}", heading[0], rows[at][1], rows[at][2])
-}
-
-#[test]
-fn the_figures_decide_what_is_a_gain_and_what_is_a_price() {
-    let usual = runs(9, [[0.3, 90.0], [0.6, 40.0]]);
-    for (row, expected) in [
-        ("double acquisitions", "What you gain: 9, 0"),
-        ("booked twice", "What you gain: 9, 0"),
-        ("p99", "What you gain: 90 ms, 40 ms"),
-        ("median", "What you pay: 300 us, 600 us"),
-        ("processor time", "What you pay: 0.30 s, 0.90 s"),
-        ("requests granted", "No difference shown: 100 %, 100 %"),
-    ] {
-        assert_eq!(found(&usual, row), expected);
+        Self(rival, Act::ALL.map(|act| (0..2 * act.turns(REDIS_PLAIN)).map(|at| run(act, at)).collect()))
     }
-    let mut other = runs(0, [[0.3, 90.0], [0.31, 200.0]]);
-    other[0].usage.busiest_server_cpu_s = None;
-    other[1].safety.exclusion_violations = Count::new(1, 1_000);
-    for (row, expected) in [
-        ("double acquisitions", "What you pay: 0, 1"),
-        ("p99", "What you pay: 90 ms, 200 ms"),
-        ("median", "No difference shown: 300 us, 310 us"),
-        ("processor time", "No difference shown: unknown, 0.90 s"),
-    ] {
-        assert_eq!(found(&other, row), expected);
+
+    /// Changes the runs of the other lock (0), or of leasehold (1). `change` also gets the turn.
+    fn with(mut self, act: Act, side: usize, change: impl Fn(&mut Run, f64)) -> Self {
+        self.1[act as usize]
+            .iter_mut()
+            .skip(side)
+            .step_by(2)
+            .zip(0..)
+            .for_each(|(run, turn)| change(run, turn.into()));
+        self
+    }
+
+    fn balance(&self) -> Balance {
+        Balance::of(self.0, self.1.each_ref().map(Vec::as_slice))
+    }
+
+    /// The heading above the row whose name has these words, and its cells.
+    fn found(&self, words: &str) -> String {
+        let rows = self.balance().table(Layout::File).rows;
+        let at =
+            rows.iter().position(|row| row[0].contains(words)).unwrap_or_else(|| panic!("{words}: {rows:?}"));
+        let heading = rows[..at].iter().rfind(|row| row[1].is_empty()).unwrap();
+        format!("{}: {}, {}", heading[0], rows[at][1], rows[at][2])
+    }
+}
+
+fn plain() -> Runs {
+    Runs::against(REDIS_PLAIN)
+}
+
+fn doubles(run: &mut Run, _: f64) {
+    (run.safety.exclusion_violations, run.safety.done_twice) =
+        (Count::new(9, 1_000), Some(Count::new(9, 1_000)));
+}
+
+/// Grants pause from the first second on, while all servers are out for this cause.
+fn pause(length_ms: u64, is_over: bool, kind: OutageKind, cause: &str) -> impl Fn(&mut Run, f64) {
+    move |run, _| {
+        let (start_ms, end_ms) = (1_000, 1_000 + length_ms);
+        run.grant_pauses = Some(vec![GrantPause { start_ms, end_ms, is_over }]);
+        for server in run.servers.iter_mut().flatten() {
+            server.outages.push(Outage { kind, start_ms, end_ms, cause: cause.to_owned() });
+        }
     }
 }
 
 #[test]
-fn a_run_that_could_not_have_found_a_violation_has_no_zero() {
-    let mut runs = runs(9, [[1.0, 1.0]; 2]);
-    assert!((ACTS[0].conclusion)(&runs).starts_with("Plain Redis had 9 double acquisitions"));
-    runs[1].faults_off_plan = Some("a restart took 2.1 s. Use --hold 5s".to_owned());
-    for row in ["double acquisitions", "booked twice"] {
-        assert_eq!(found(&runs, row), "No difference shown: 9, not shown");
-    }
-    let said = (ACTS[0].conclusion)(&runs);
+fn the_counts_decide_what_is_a_gain_and_what_is_a_price() {
+    let row = "server crashes: double acquisitions";
+    let gain = plain().with(Act::Crash, 0, doubles);
+    assert_eq!(gain.found(row), "What you gain: 9, 0");
+    assert_eq!(gain.balance().sentences()[0], "What you gain: no double acquisitions after a crash.");
+    assert_eq!(plain().with(Act::Crash, 1, doubles).found(row), "What you pay: 0, 9");
+    assert_eq!(plain().found(row), "No difference found: 0, 0");
+    assert_eq!(plain().with(Act::PatchNight, 1, doubles).found("patch night: double"), "What you pay: 0, 9");
+    let [gain, pay, _] = plain().balance().sentences();
     assert!(
-        said.contains("whether leasehold is safe: a restart took 2.1 s. Repeat") && !said.contains("--hold"),
-        "{said}"
+        gain.starts_with("What you gain: little") && pay.starts_with("What you pay: 2 more servers"),
+        "{gain} {pay}"
     );
 }
 
 #[test]
-fn containers_keep_the_long_holds_and_get_time_for_their_restart() {
-    let [of_processes, of_containers] =
-        [false, true].map(|are_slow| crashes(Duration::from_secs(3), are_slow));
-    assert_eq!(of_processes.duration, Some(Duration::from_secs(2)));
-    assert_eq!((of_containers.hold, of_containers.duration), (None, Some(Duration::from_secs(20))));
+fn a_fault_that_missed_gives_no_zero() {
+    let late = |run: &mut Run, _| run.faults_off_plan = Some("a restart took 2.1 s".to_owned());
+    let runs = plain().with(Act::Crash, 0, doubles).with(Act::Crash, 1, late);
+    assert_eq!(runs.found("double acquisitions"), "Could not tell: 9, fault missed");
+    assert!(runs.balance().sentences()[1].contains("could not tell about double acquisitions after a crash"));
+    let alone = |run: &mut Run, _| run.safety.stale_holder_overlaps = Count::new(0, 1_000);
+    let runs = plain().with(Act::PausedHolder, 0, alone).with(Act::PausedHolder, 1, alone);
+    assert_eq!(runs.found("done twice"), "Could not tell: 0, 0");
 }
 
 #[test]
-fn an_own_load_that_exposes_neither_lock_says_so_in_place_of_two_zeros() {
-    let (exposed, mut spared) = (runs(9, [[1.0, 1.0]; 2]), runs(0, [[1.0, 1.0]; 2]));
-    for row in ["double acquisitions", "done twice"] {
-        assert_eq!(found_for(true, &exposed, row), "What you gain: 9, 0");
-        assert_eq!(found_for(true, &spared, row), "What this load cannot show: not shown, not shown");
-    }
-    assert_eq!([&exposed, &spared].map(|runs| own::notes(runs, runs, runs).len()), [0, 2]);
-    let mut one_sided = exposed.clone();
-    one_sided[1].faults_off_plan = Some("a restart took 2 s".to_owned());
-    assert!(own::notes(&one_sided, &exposed, &exposed)[0].contains("whether leasehold prevents a double"));
-    spared[0].faults_off_plan = Some("no lease was held across a restart. Use --hold 1s".to_owned());
+fn an_added_lease_is_no_gain_of_the_load() {
+    let added = |run: &mut Run, _| run.parameters.aim = Some(Aim::AddedLease);
+    let runs = plain().with(Act::Crash, 0, doubles).with(Act::Crash, 0, added).with(Act::Crash, 1, added);
     assert_eq!(
-        own::notes(&spared, &exposed, &exposed),
-        ["These runs cannot show a double acquisition after a crash: no lease was held across a restart."]
+        runs.found("double acquisitions\n  (added lease; your load has none)"),
+        "Not with this load: 9, 0"
     );
+    assert!(runs.balance().sentences()[0].starts_with("What you gain: little"));
+}
+
+#[test]
+fn an_outage_is_its_longest_pause_with_its_cause() {
+    let down = |length_ms, is_over| pause(length_ms, is_over, OutageKind::NoAnswer, Outage::BROKEN);
+    let runs = plain().with(Act::Crash, 0, down(1_500, false)).with(Act::PatchNight, 0, down(1_100, true));
+    assert_eq!(runs.found("stays down"), "What you gain: no grants until the server is back, no pause");
+    assert_eq!(runs.found("patch night"), "What you gain: pause of 1.1 s, no pause");
+    let runs =
+        runs.with(Act::PatchNight, 1, pause(9_000, true, OutageKind::NoVote, "in quarantine: restarted"));
+    assert_eq!(runs.found("patch night"), "What you pay: pause of 1.1 s, pause of 9 s (quarantine)");
+    let stall = GrantPause { start_ms: 0, end_ms: 700, is_over: true };
+    let runs = plain().with(Act::PatchNight, 0, |run, _| run.grant_pauses = Some(vec![stall]));
+    assert_eq!(runs.found("patch night"), "Could not tell: pause of 700 ms (cause unknown), no pause");
+}
+
+#[test]
+fn a_paused_waiter_is_a_price_only_if_the_load_has_waiters() {
+    assert_eq!(plain().found("waiter"), "Could not tell: no pause, no pause");
+    let blocked = GrantPause { start_ms: 1_000, end_ms: 2_000, is_over: true };
+    let runs = plain()
+        .with(Act::PausedWaiter, 1, |run, turn| run.grant_pauses = (turn > 0.0).then(|| vec![blocked]));
+    assert_eq!(runs.found("waiter"), "What you pay: no pause, pause of 1 s");
+    let runs = runs.with(Act::Calm, 1, |run, _| run.contention.met_a_holder = Some(Count::new(0, 1_000)));
+    assert_eq!(runs.found("waiter"), "Not with this load: no pause, pause of 1 s");
+}
+
+#[test]
+fn a_time_counts_only_if_compare_calls_its_difference_shown() {
+    let waits = |p50_us: f64, p99_us: f64| {
+        move |run: &mut Run, turn: f64| {
+            (run.latency_us.acquire.p50, run.latency_us.acquire.p99) =
+                (Some(p50_us + turn), Some(p99_us + 1e4 * turn));
+        }
+    };
+    let runs = |rival, ours_us| {
+        Runs::against(rival).with(Act::Calm, 0, waits(300.0, 90e3)).with(Act::Calm, 1, waits(600.0, ours_us))
+    };
+    assert_eq!(runs(REDIS_PLAIN, 20e3).found("p99"), "What you gain: 110 ms, 40 ms");
+    assert_eq!(runs(REDIS_PLAIN, 20e3).found("median"), "What you pay: 302 us, 602 us");
+    assert_eq!(runs(REDIS_PLAIN, 85e3).found("p99"), "No difference found: 110 ms, 105 ms");
+    let busy = runs(REDIS_PLAIN, 20e3).with(Act::Calm, 1, |run, _| run.usage.others_share = Some(0.9));
+    assert_eq!(busy.found("p99"), "Could not tell: 110 ms, 40 ms*");
+    let adapter = runs("mine=exec:true".parse().unwrap(), 20e3);
+    assert_eq!(adapter.found("p99"), "An adapter's times, not compared: 110 ms, 40 ms");
 }
 
 #[test]
 fn refusals_that_a_busy_machine_may_explain_are_no_price() {
-    let mut runs = runs(9, [[1.0, 1.0]; 2]);
-    (runs[1].granted, runs[1].bounds.min_granted, runs[1].parameters.hold_us) = (950, 0.99, 1);
-    assert_eq!(found_for(true, &runs, "calm: requests"), "What you pay: 100 %, 95.00 %");
-    runs[1].usage.others_share = Some(0.9);
-    for row in ["calm: requests", "p99"] {
-        assert!(found_for(true, &runs, row).starts_with("The busy machine may explain"), "{row}");
+    let runs = plain().with(Act::Calm, 1, |run, _| run.granted = 950);
+    assert_eq!(runs.found("requests granted"), "What you pay: 100 %, 95.00 %");
+    let busy = runs.with(Act::Calm, 1, |run, _| run.usage.others_share = Some(0.9));
+    assert!(busy.found("requests granted").starts_with("Could not tell"));
+}
+
+#[test]
+fn the_built_in_loads_have_their_own_leases_to_aim_at_with_any_seed() {
+    for (seed, lock) in (1..=10).zip(["redis-plain", "exec+etcd:true"].into_iter().cycle()) {
+        let cli = Cli::parse_from(["loadgen", "demo", "--seed", &seed.to_string(), "--lock", lock]);
+        let Command::Demo(args) = cli.command else { panic!("{cli:?}") };
+        let [crash, pauses, ..] = plans::of(&args).unwrap();
+        assert_eq!([crash.aim, pauses.aim], [Some(Aim::Load); 2], "{seed}, {lock}");
     }
 }

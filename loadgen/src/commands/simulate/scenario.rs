@@ -167,7 +167,7 @@ fn simulated_faults(planned: &PlannedFault) -> Vec<Fault> {
 fn of_endpoint(kind: scenario::FaultKind, endpoint: usize) -> Option<FaultKind> {
     Some(match kind {
         scenario::FaultKind::PauseEndpoint => FaultKind::HangServer { endpoint },
-        scenario::FaultKind::KillEndpoint(Some(Data::Keep) | None) => {
+        scenario::FaultKind::KillEndpoint(Some(Data::Keep) | None) | scenario::FaultKind::StopEndpoint => {
             FaultKind::CrashServer { endpoint, data: sim::Data::Kept }
         }
         scenario::FaultKind::KillEndpoint(Some(Data::Discard)) => {

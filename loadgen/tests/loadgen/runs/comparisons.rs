@@ -33,7 +33,7 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
         "{text}"
     );
     let verbose = compare("a b --verbose").1;
-    assert!(verbose.contains("\na (SET NX + bare DEL) was safe, granted "), "{verbose}");
+    assert!(verbose.contains("\na (SET NX + bare DEL) had no double acquisition, and no "), "{verbose}");
     assert_eq!([&text, &verbose].map(|text| text.contains("| retries per grant")), [false, true]);
     assert_eq!(compare("a b --fail-if granted<101%").0, 2);
     assert_eq!(compare("a b --fail-if granted<99").0, 1);

@@ -30,7 +30,7 @@ fn a_restart_shows_safety_only_if_a_lease_is_held_across_it() {
     let restart = r#"fault = [{ kind = "kill-endpoint", endpoints = [0], data = "discard", start = "1s", length = "1s" }]"#;
     // The longest of these holds could outlast the restart, but next to none does.
     let (status, text) = run(restart, "--rate 40 --keys 20 --hold exp:110ms --wait 20s --duration 8s");
-    assert!(status == 2 && text.contains("not shown: ") && text.contains("Use --hold"), "{text}");
+    assert!(status == 2 && text.contains("not shown: ") && text.contains("outlasts a restart"), "{text}");
     let (status, text) = run(restart, "--rate 6 --keys 100 --hold 6s --ttl 15s --wait 30s --duration 8s");
     assert!(status == 0 && text.contains("safe yes"), "{text}");
 }

@@ -3,6 +3,7 @@
 mod counts;
 mod machines;
 mod oracle;
+mod pauses;
 
 use loadgen_record::{GrantRecord, ReleaseOutcome, Violation, ViolationKind};
 

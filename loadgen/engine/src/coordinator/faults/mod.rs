@@ -15,6 +15,7 @@ use std::io;
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use leasehold_test_servers::{Data, LinkFaultId, Proxy, Server};
 use tokio::time::sleep;
@@ -24,7 +25,7 @@ use crate::coordinator::processes::{Worker, Workers};
 use crate::coordinator::recorder::{RunRecorder, watch_servers};
 use crate::plan::Plan;
 use crate::scenario::{FaultKind, PlannedFault};
-use crate::servers::Servers;
+use crate::servers::{Cluster, Servers};
 use crate::system::clock::{now_ns, time_until};
 use crate::system::process;
 
@@ -72,10 +73,29 @@ impl From<io::Error> for FailedFault {
 impl FaultInjector<'_> {
     /// Injects all faults at their times, and records the outages of servers, planned or not, until this is dropped.
     pub(crate) async fn run(&self) {
-        let mut all: FuturesUnordered<_> =
-            self.plan.planned_faults().into_iter().map(|planned| self.one(planned)).collect();
-        let injecting = async { while all.next().await.is_some() {} };
-        futures::join!(injecting, watch_servers(self.plan, self.recorder));
+        let (stops, others): (Vec<_>, Vec<_>) = self
+            .plan
+            .planned_faults()
+            .into_iter()
+            .partition(|planned| planned.kind == FaultKind::StopEndpoint);
+        let mut others: FuturesUnordered<_> = others.iter().map(|planned| self.one(planned, 0)).collect();
+        let injecting = async { while others.next().await.is_some() {} };
+        futures::join!(injecting, self.stop_in_turn(&stops), watch_servers(self.plan, self.recorder));
+    }
+
+    /// Like an operator, this waits until a server answers, and then for the planned time until the next stop.
+    async fn stop_in_turn(&self, mut stops: &[PlannedFault]) {
+        let mut late_ns = 0;
+        while let [first, ..] = stops {
+            // Stops that overlap in the plan do not wait for each other.
+            let (mut count, mut end_ns) = (1, first.end_ns);
+            while let Some(next) = stops.get(count).filter(|next| next.start_ns < end_ns) {
+                (count, end_ns) = (count + 1, end_ns.max(next.end_ns));
+            }
+            let (together, later) = stops.split_at(count);
+            join_all(together.iter().map(|planned| self.one(planned, late_ns))).await;
+            (stops, late_ns) = (later, now_ns().saturating_sub(self.start_ns.saturating_add(end_ns)));
+        }
     }
 
     /// Ends all current faults, because the run is over.
@@ -94,11 +114,12 @@ impl FaultInjector<'_> {
         self.recorder.borrow_mut().all_faults_ended();
     }
 
-    async fn one(&self, planned: PlannedFault) {
-        sleep(time_until(self.start_ns.saturating_add(planned.start_ns))).await;
+    /// Injects a fault, `late_ns` after its planned time.
+    async fn one(&self, planned: &PlannedFault, late_ns: u64) {
+        sleep(time_until(self.start_ns.saturating_add(planned.start_ns).saturating_add(late_ns))).await;
         // Record the fault before it begins and after it ends, so that the record covers all of it.
-        let number = self.recorder.borrow_mut().fault_began(&planned);
-        let begun = self.begin(&planned).await;
+        let number = self.recorder.borrow_mut().fault_began(planned);
+        let begun = self.begin(planned).await;
         let silenced = match begun {
             Ok(Undo::Endpoint(endpoint) | Undo::Restart(endpoint, _)) => Some(endpoint),
             _ => None,
@@ -109,7 +130,12 @@ impl FaultInjector<'_> {
                 // A kill may have waited for the restart of another server.
                 let killed_ns = matches!(undo, Undo::Restart(..)).then(now_ns);
                 self.recorder.borrow_mut().fault_observed(number, changed_ns().or(killed_ns), None);
-                sleep(time_until(self.start_ns.saturating_add(planned.end_ns))).await;
+                let end_ns = match planned.kind {
+                    // A clean stop takes its time.
+                    FaultKind::StopEndpoint => now_ns().saturating_add(planned.end_ns - planned.start_ns),
+                    _ => self.start_ns.saturating_add(planned.end_ns),
+                };
+                sleep(time_until(end_ns)).await;
                 self.end(undo).await.map_err(FailedFault::Failed)
             }
             Err(failed) => Err(failed),
@@ -162,12 +188,17 @@ impl FaultInjector<'_> {
                 self.servers.slowly(move |cluster| cluster.pause(target)).await?;
                 Ok(Undo::Endpoint(target))
             }
-            FaultKind::KillEndpoint(data) => {
+            FaultKind::KillEndpoint(_) | FaultKind::StopEndpoint => {
                 self.take_down(target)?;
                 let used_s = self.servers.slowly(move |cluster| Ok(cluster.cpu_s(target))).await?;
-                self.servers.slowly(move |cluster| cluster.kill(target, data.unwrap_or(Data::Keep))).await?;
+                let kind = fault.kind;
+                let end = move |cluster: &dyn Cluster| match kind {
+                    FaultKind::KillEndpoint(data) => cluster.kill(target, data.unwrap_or(Data::Keep)),
+                    _ => cluster.stop(target),
+                };
+                self.servers.slowly(end).await?;
                 self.server_ended(used_s);
-                Ok(Undo::Restart(target, data))
+                Ok(Undo::Restart(target, kind.restart()))
             }
             FaultKind::Flush => {
                 if self.down.borrow().contains(&target) {

@@ -22,7 +22,7 @@ use crate::locks::{Cause, Failure, Needs, NotGranted};
 use crate::messages::{Report, WorkerProgress, WorkerUsage};
 use crate::plan::Plan;
 use crate::probe::Counts;
-use crate::scenario::{FaultKind, PlannedFault};
+use crate::scenario::PlannedFault;
 use crate::servers::{ENDPOINTS, without_password};
 use crate::system::clock::now_ns;
 pub(crate) use heartbeat::watch_servers;
@@ -177,7 +177,8 @@ impl RunRecorder {
         let restarts = self.restarts.iter().rev().map(|number| &self.faults[*number]);
         let mut since = restarts.take_while(|restart| restart.began_ns >= from_ns);
         // Nobody else asks for the name of a kept lease.
-        grant.key < self.plan.load.keys && since.any(|restart| restart.ended_ns.is_some_and(|ns| ns <= to_ns))
+        !self.plan.load.kept_keys().contains(&grant.key)
+            && since.any(|restart| restart.ended_ns.is_some_and(|ns| ns <= to_ns))
     }
 
     /// Records whether a server answered, or why not.
@@ -231,7 +232,7 @@ impl RunRecorder {
         };
         let began_ns = at_ns.saturating_sub(self.start_ns);
         let is_used = planned.endpoints.iter().any(|endpoint| (*endpoint as usize) < self.outages.len());
-        if is_used && matches!(planned.kind, FaultKind::KillEndpoint(Some(_))) {
+        if is_used && planned.kind.restart().is_some() {
             self.restarts.push(number);
         }
         self.faults.push(ActualFault { planned: planned.clone(), began_ns, ended_ns: None, remark: None });

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use leasehold_test_servers::LinkFault;
 
-use crate::arrivals::{Arrival, Schedule};
+use crate::arrivals::Schedule;
 use crate::locks::Needs;
-use crate::plan::Plan;
+use crate::plan::{Arrival, Plan};
 use crate::scenario::{FaultKind, PlannedFault};
 use crate::servers::ENDPOINTS;
 use crate::system::clock::duration_ns;
@@ -41,6 +41,7 @@ const fn silences(fault: &PlannedFault) -> bool {
     matches!(
         fault.kind,
         FaultKind::KillEndpoint(_)
+            | FaultKind::StopEndpoint
             | FaultKind::PauseEndpoint
             | FaultKind::Link(_, LinkFault::Partition | LinkFault::Stall)
     )

@@ -109,6 +109,7 @@ pub(crate) fn sum_up(mut recorder: RunRecorder, circumstances: Circumstances, ex
         cut_off: if all_served || recorder.interrupted { None } else { cut_off::share(plan) },
         faults_off_plan: off_plan(plan, &faults, recorder.held_across_restart)
             .filter(|_| !recorder.interrupted),
+        grant_pauses: Some(findings.grant_pauses(measured_start_ns, duration_ns(length) / 1_000_000)),
         failed,
         failures,
         bounds: Bounds {
@@ -224,6 +225,7 @@ fn parameters(plan: &Plan, in_memory: bool) -> Parameters {
         pairs_left_out: !plan.lock.takes_pairs && plan.load.pairs > 0.0,
         poll_us: plan.lock.polls.then(|| duration_ns(plan.poll) / 1_000),
         faults: plan.planned_for_all().into_iter().map(fault).collect(),
+        aim: plan.aim,
         faults_left_out: plan.faults_left_out(),
         faults_cut_off: of_this_lock(cut_off(&plan.load, endpoints, &plan.faults, plan.seed)),
         targets_left_out: of_this_lock(targets_left_out(plan.load.nodes, endpoints, &plan.faults)),

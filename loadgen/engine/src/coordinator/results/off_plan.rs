@@ -10,12 +10,20 @@ use crate::scenario::{FaultKind, STAYS_DOWN};
 
 /// How much of the planned time between a restart and the end of a hold must be left. A rival needs some to reconnect.
 const SHARE_LEFT_MIN: f64 = 0.25;
-/// That of a hold and of a TTL.
-const LONGEST_S: f64 = 30.0;
 
-/// The reason, and the options that would test the lock. `is_spanned` tells whether a lease was held across a restart.
+/// The reason, and what would test the lock. `is_spanned` tells whether a lease was held across a restart.
 pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> Option<String> {
-    slow_restarts(plan, faults, is_spanned).or_else(|| short_pauses(plan, faults))
+    unfinished_stops(plan, faults)
+        .or_else(|| slow_restarts(plan, faults, is_spanned))
+        .or_else(|| short_pauses(plan, faults))
+}
+
+/// Each stop waits for the one before, so slow restarts can push the last one out of the run.
+fn unfinished_stops(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
+    let planned = plan.planned_faults().iter().filter(|fault| fault.kind == FaultKind::StopEndpoint).count();
+    let begun = faults.iter().filter(|fault| fault.fault == FaultKind::StopEndpoint.name()).count();
+    (begun < planned)
+        .then(|| format!("the load ended after {begun} of {planned} restarts. Use a longer --duration"))
 }
 
 /// A restart exposes a lock only if a lease outlasts it, and somebody asks for that name afterwards. The shortest ones
@@ -25,6 +33,7 @@ fn slow_restarts(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> Option<
     let end_ms = (plan.load.duration + plan.load.cool_down).as_secs_f64() * 1e3;
     let is_used = |fault: &&FaultLine| plan.lock.needs != Needs::First || fault.target == "endpoint 0";
     let restarts = of_kind(faults, "kill-endpoint")
+        .chain(of_kind(faults, "stop-endpoint"))
         .filter(is_used)
         .filter(|fault| fault.planned_end_ms < end_ms && fault.detail != STAYS_DOWN);
     let shortest_ms = restarts.clone().map(planned_ms).reduce(f64::min)?;
@@ -40,19 +49,13 @@ fn slow_restarts(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> Option<
     };
     let is_late = is_planned_for_holds && hold_ms - took_ms < (hold_ms - shortest_ms) * SHARE_LEFT_MIN;
     (is_late || !(is_spanned || has_other_tests(plan))).then(|| {
-        let mean_ms = plan.load.hold.mean().as_secs_f64() * 1e3;
-        let hold_s = (took_ms.max(mean_ms) * 2.0 / 1e3).ceil().min(LONGEST_S);
-        let ttl_s = (hold_s * 2.5).ceil().min(LONGEST_S);
-        // The names stay as busy as they were.
-        let rate = (plan.load.profile.end().is_none())
-            .then(|| format!(" --rate {}", (plan.load.rate_per_s * mean_ms / 1e3 / hold_s).ceil()));
-        let [took, planned, hold] = [took_ms, shortest_ms, hold_ms].map(|ms| time(ms * 1e6));
-        let why = if is_late {
-            format!("a restart took {took} instead of {planned}, too long for holds of {hold} to outlast it")
+        let [took, planned] = [took_ms, shortest_ms].map(|ms| time(ms * 1e6));
+        let why = if is_spanned {
+            format!("a restart took {took} instead of {planned}, which left a second holder too little time")
         } else {
             format!("no lease was held across a restart, which took {took}")
         };
-        format!("{why}. Use --hold {hold_s}s --ttl {ttl_s}s{}", rate.unwrap_or_default())
+        format!("{why}. Only a lease that outlasts a restart tests the lock")
     })
 }
 
@@ -62,6 +65,7 @@ fn has_other_tests(plan: &Plan) -> bool {
         !matches!(
             fault.kind,
             FaultKind::KillEndpoint(_)
+                | FaultKind::StopEndpoint
                 | FaultKind::Link(_, LinkFault::Latency(_) | LinkFault::Throttle { .. })
         )
     })
@@ -130,11 +134,13 @@ mod tests {
     }
 
     #[test]
-    fn a_restart_that_no_hold_outlasts_names_a_load_that_would() {
+    fn a_restart_that_leaves_a_second_holder_no_time_shows_nothing() {
         for lock in [LEASEHOLD, "setnx".parse().unwrap()] {
             let mut plan = Plan::of(find("restart-amnesia").unwrap(), lock, 1);
             assert_eq!(longer_by(&plan, 900.0), None);
-            assert!(longer_by(&plan, 2_900.0).unwrap().ends_with("Use --hold 6s --ttl 15s --rate 8"));
+            assert!(
+                longer_by(&plan, 2_900.0).unwrap().starts_with("a restart took 3 s instead of 100 ms, which")
+            );
             plan.load.hold = Hold::Constant(Duration::from_secs(6));
             assert_eq!(longer_by(&plan, 4_000.0), None);
             plan.load.duration = Duration::from_secs(7);
@@ -150,6 +156,13 @@ mod tests {
         plan.faults.remove(0);
         plan.load.duration = Duration::from_secs(5);
         assert_eq!(longer_by(&plan, 9_000.0), None);
+    }
+
+    #[test]
+    fn a_patch_night_that_the_run_cuts_short_shows_nothing() {
+        let plan = Plan::of(find("patch-night").unwrap(), LEASEHOLD, 1);
+        assert_eq!(longer_by(&plan, 100.0), None);
+        assert!(off_plan(&plan, &lines(&plan, 0.0)[..2], true).unwrap().contains("after 2 of 3 restarts"));
     }
 
     #[test]

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use loadgen_record::{Interval, Phase, Timeline, new_histogram};
 
-use crate::arrivals::{Arrival, Schedule};
+use crate::arrivals::Schedule;
 use crate::locks::Needs;
-use crate::plan::Plan;
+use crate::plan::{Arrival, Plan};
 use crate::system::clock::duration_ns;
 
 /// The waits of this machine's measured arrivals in a perfect queue, by the second in which each was due.

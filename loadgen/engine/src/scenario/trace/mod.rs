@@ -159,7 +159,19 @@ impl Trace {
         Ok(Demand { rows_by_key: by_key, hold: held / rows, length: run_length.unwrap_or(self.length) })
     }
 
-    pub(crate) fn rows(&self, seed: u64) -> io::Result<Rows> {
+    /// The rows, again and again until they fill this time. They come at least once.
+    pub(crate) fn rows_until(&self, seed: u64, until: Duration) -> io::Result<Rows> {
+        let mut all = self.rows(seed)?;
+        for start_s in
+            (0..until.as_secs()).step_by(usize::try_from(self.length.as_secs()).unwrap_or(usize::MAX)).skip(1)
+        {
+            let later = move |(due, key, hold)| (Duration::from_secs(start_s) + due, key, hold);
+            all = Box::new(all.chain(self.rows(seed)?.map(later)));
+        }
+        Ok(all)
+    }
+
+    fn rows(&self, seed: u64) -> io::Result<Rows> {
         let (start_ns, speed, rows) = (self.start_ns, self.speed, self.spool.sorted()?);
         let due = move |Row { time_ns, key, hold_ns }| {
             (

@@ -202,6 +202,10 @@ impl Cluster for Containers {
         self.take_down(endpoint, "kill")
     }
 
+    fn stop(&self, endpoint: u32) -> io::Result<()> {
+        self.take_down(endpoint, "stop")
+    }
+
     fn restart(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.bring_up(endpoint, "start")
     }

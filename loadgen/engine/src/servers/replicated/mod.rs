@@ -55,8 +55,7 @@ pub(super) struct Replicated {
 }
 
 impl Replicated {
-    pub(super) fn start(topology: Topology) -> Result<Self, Error> {
-        let mut options = ServerOptions::default();
+    pub(super) fn start(topology: Topology, mut options: ServerOptions) -> Result<Self, Error> {
         let sets = topology.cluster_sets().unwrap_or(1);
         let discovery = match topology {
             _ if topology.cluster_sets().is_some() => {
@@ -136,6 +135,10 @@ impl Cluster for Replicated {
 
     fn kill(&self, endpoint: u32, _: Data) -> io::Result<()> {
         self.pair(endpoint).primary().kill().map_err(io::Error::other)
+    }
+
+    fn stop(&self, endpoint: u32) -> io::Result<()> {
+        self.pair(endpoint).primary().stop().map_err(io::Error::other)
     }
 
     fn restart(&self, endpoint: u32, data: Data) -> io::Result<()> {
