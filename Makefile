@@ -19,8 +19,8 @@ WITH := exec scripts/with-tools
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(firstword $(MAKEFILE_LIST))
 
-demo: ## Redis's plain lock and leasehold when a server is lost, a holder pauses and a name is busy, in 80 s
-	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about four minutes on two cores. The demo then takes 80 s."
+demo: ## Should you switch from plain Redis? What you gain, pay and must do, in under two minutes
+	@test -x "$(TARGET)/demo/loadgen" || echo "==> building loadgen, once: about four minutes on two cores. The demo then takes under two minutes."
 	@cargo build --profile demo --locked -p loadgen --no-default-features
 	@$(WITH) --optional redis -- "$(TARGET)/demo/loadgen" demo
 
