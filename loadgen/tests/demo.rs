@@ -87,7 +87,7 @@ fn aimed_faults_answer_for_a_short_trace_and_the_page_opens_with_that_answer() {
 
 /// The page begins with the terminal's answer, and each chart has a line for both locks.
 fn check_page(page: &str, answer: &str) {
-    let top = page.split_once("<table>").unwrap().0.replace("&#39;", "'");
+    let top = page.split_once("<table>").unwrap().0.replace("</b>", "");
     let answer = answer.replace("\n  ", " ");
     assert!(answer.lines().all(|sentence| top.contains(sentence)), "{answer}");
     assert!(["load", "machine", "network"].iter().all(|name| top.contains(&format!("<dt>{name}</dt>"))));

@@ -198,12 +198,27 @@ pub(super) fn comparison_charts(groups: &[Group<'_>], records: &[Vec<&Record>]) 
 
 /// One chart with the grants of each group.
 pub(super) fn grants_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
+    course_chart(groups, records, |columns| {
+        columns.rates(|column| column.acquire.len() as f64).map(Some).collect()
+    })
+}
+
+/// One chart with the median wait of each group. A pause shows in it, while p99 may be long anyway.
+pub(super) fn waits_chart(groups: &[Group<'_>], records: &[Vec<&Record>]) -> Value {
+    course_chart(groups, records, |columns| columns.times(0.5).collect())
+}
+
+fn course_chart(
+    groups: &[Group<'_>],
+    records: &[Vec<&Record>],
+    values: fn(&Columns) -> Vec<Option<f64>>,
+) -> Value {
     let axis = TimeAxis::of(&records.concat());
     let lines = groups.iter().zip(records).enumerate().map(|(colour, (group, records))| {
         let columns = axis.columns(records, |record| &record.timeline);
         // The same seed gives the same line until a fault, and the first one must show below the others.
         let style = if colour == 0 { Style::Solid(colour) } else { Style::Dotted(colour) };
-        series(&group.name, style, columns.rates(|column| column.acquire.len() as f64))
+        series(&group.name, style, values(&columns))
     });
     let mut chart = chart(axis.seconds(), lines);
     chart["lanes"] = comparison_lanes(groups, records).into();

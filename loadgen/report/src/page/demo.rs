@@ -7,7 +7,7 @@ use loadgen_record::{Error, Run};
 use maud::{Markup, html};
 use serde_json::{Map, Value};
 
-use super::charts::grants_chart;
+use super::charts::{grants_chart, waits_chart};
 use super::lifelines::gravest_lifelines;
 use super::top::{machine, servers};
 use super::{Saved, banners, link, page, write};
@@ -18,7 +18,7 @@ use crate::table::Table;
 /// All that the demo has shown.
 pub struct Demo<'a> {
     pub title: String,
-    /// What a user gains, pays, and must do.
+    /// What a user gains, pays, and must do. Each sentence has a colon after those words.
     pub answer: [String; 3],
     /// See [`conditions`].
     pub conditions: Vec<(&'static str, String)>,
@@ -45,7 +45,7 @@ pub enum Chart {
     Grants,
     /// Who held a name when, around the gravest violation of each lock.
     Holders,
-    /// The longest waits over time.
+    /// The median wait over time.
     Waits,
     Percentiles,
 }
@@ -100,7 +100,9 @@ pub fn write_demo(demo: &Demo<'_>, file: &Path) -> Result<(), Error> {
         header.demo {
             h1 { (demo.title) }
             @for section in &demo.sections { (banners(&section.groups[1..])) }
-            @for sentence in &demo.answer { p.answer { (sentence) } }
+            @for (opening, rest) in demo.answer.iter().filter_map(|sentence| sentence.split_once(':')) {
+                p.answer { b { (opening) ":" } (rest) }
+            }
             dl { @for (name, text) in &demo.conditions { dt { (name) } dd { (text) } } }
             (demo.balance.html())
             p.note { (demo.notes.join(" ")) }
@@ -125,9 +127,7 @@ fn picture(chart: Chart, groups: &[Group<'_>], saved: &Saved<'_>, charts: &mut M
             (grants_chart(groups, &records), "rate", "granted, of the acquisitions due in each second")
         }
         Chart::Waits => {
-            let mut all = saved.charts(groups);
-            all["time"]["lanes"] = all["lanes"].take();
-            (all["time"].take(), "time", "the longest waits in each second")
+            (waits_chart(groups, &records), "time", "median wait of the acquisitions due in each second")
         }
         Chart::Percentiles => {
             (saved.charts(groups)["percentiles"].take(), "percentiles", "wait by percentile")

@@ -323,7 +323,7 @@ fn notes(calm: &Sides<'_>, is_marked: bool) -> Vec<String> {
     let calm = calm.concat();
     let method = format!(
         "The crash and the pauses were aimed at leases, so their counts are no rate. A pause of grants counts from {}. A \
-         time counts only if `loadgen compare` calls its difference shown.",
+         time counts only if the test of loadgen compare calls its difference shown.",
         length(GrantPause::LENGTH_MS_MIN)
     );
     let marks = main_disturbance(&calm).filter(|_| is_marked);

@@ -33,7 +33,7 @@ use balance::Balance;
 const OVERHEAD_S: f64 = 1.0;
 
 #[derive(Debug, Args)]
-#[command(mut_arg("duration", |option| option.help("Length of each run without faults [default: what a p99 needs, 3s to 15s]")))]
+#[command(mut_arg("duration", |option| option.help("Length of each run without faults [default: what a p99 needs, 2s to 15s]")))]
 #[command(mut_args = with_default, after_help = "\
 Examples:
   loadgen demo                                                     built-in loads, in under two minutes

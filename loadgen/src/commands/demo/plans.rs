@@ -17,14 +17,14 @@ use crate::commands::series::long_enough;
 const PAYMENTS: &str = r#"load = { rate = 100, keys = 400, hold = "1s", ttl = "2s" }"#;
 /// The same for a slow restart.
 const LONG_PAYMENTS: &str = r#"load = { rate = 30, keys = 900, hold = "6s", ttl = "8s", wait = "8s" }"#;
-/// The built-in load without faults. With shorter holds, a busy laptop needs as long for a hand-over.
-const BUSY_NAME: &str = r#"load = { rate = 400, skew = "hot:30%", hold = "4ms", ttl = "2s", wait = "3s" }"#;
+/// The built-in load without faults. Its rate gives a p99 in two seconds, and a busy laptop still keeps up with its hot name.
+const BUSY_NAME: &str = r#"load = { rate = 600, skew = "hot:13%", hold = "4ms", ttl = "2s", wait = "3s" }"#;
 /// The time from a crash until a container, PostgreSQL or a member of etcd grants again.
 const SLOW_RESTART: Duration = Duration::from_secs(4);
 /// The scenario's last server is back after 10 s, if no restart takes any time.
 const PATCH_NIGHT: Duration = Duration::from_secs(11);
 /// The limits of a run without faults, unless the user sets its length.
-const CALM_MIN: Duration = Duration::from_secs(3);
+const CALM_MIN: Duration = Duration::from_secs(2);
 const CALM_MAX: Duration = Duration::from_secs(15);
 /// Enough for the first use of each connection. There are many runs.
 const WARM_UP: Duration = Duration::from_millis(300);

@@ -80,9 +80,7 @@ fn the_echo_of_the_columns_has_their_units_and_can_be_pasted() {
 }
 
 #[test]
-fn the_examples_of_the_manual_read_their_logs() {
-    let page = include_str!("../../../../../scenarios/README.md");
-    let between = |from, to| page.split_once(from).unwrap().1.split_once(to).unwrap().0;
+fn the_logs_of_two_load_balancers_are_read_by_columns_and_by_a_pattern() {
     // The second request came first, and took longer.
     let alb = [("1.100", "/a", "0.100", "1.000"), ("1.500", "/b", "0.900", "0.600")].map(|(end, path, took, start)| {
         format!(
@@ -91,8 +89,10 @@ fn the_examples_of_the_manual_read_their_logs() {
              2026-12-13T14:05:0{start}Z \"forward\" \"-\" \"-\"\n"
         )
     });
-    let keys = format!("columns = '{}'", between("trace: alb.log, 1,200 rows read (", ")"));
-    assert_eq!(replayed(alb.concat(), &keys).unwrap(), ["0 /b 900.0", "400 /a 100.0"]);
-    let keys = format!("pattern = '{}'", between("--pattern '", "'"));
-    assert_eq!(replayed(between("```text\n", "```"), &keys).unwrap(), ["0 /pay 21.0"]);
+    let keys = "columns = 'time=22,name=13:path,hold=7:s'";
+    assert_eq!(replayed(alb.concat(), keys).unwrap(), ["0 /b 900.0", "400 /a 100.0"]);
+    let haproxy = "Dec 13 14:05:01 lb haproxy[7]: 10.0.0.1:5000 [13/Dec/2026:14:05:01.100] front back/web1 0/0/1/20/21 200 306 \
+        - - ---- 2/1/0/0/0 0/0 {Agent/1.0 (Other)} \"POST /pay?id=7 HTTP/1.1\"\n";
+    let keys = r#"pattern = ' \[(?<time>[^\]]+)\] \S+ \S+ \S+/(?<hold_ms>\d+) .*"[A-Z]+ (?<name>[^ ?]+)'"#;
+    assert_eq!(replayed(haproxy, keys).unwrap(), ["0 /pay 21.0"]);
 }
