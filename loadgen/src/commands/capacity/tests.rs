@@ -169,8 +169,9 @@ fn by_turns(limit_per_s: impl Fn(usize, usize) -> f64) -> (String, bool) {
     }
     assert!(!Sweep::new(Axis::Rate, &runs).svg().contains("points are missing"));
     let text = Turns::of(&runs, 2).text(Layout::File);
-    if let Some(named) =
-        text.split_once("leasehold sustains ").and_then(|(_, rest)| rest.split_once(" a second"))
+    if let Some(named) = text
+        .split_once("leasehold sustains ")
+        .and_then(|(_, rest)| rest.lines().next()?.split_once(" a second"))
     {
         let rate: f64 = named.0.replace(',', "").parse().unwrap();
         let at_it = runs.iter().rev().filter(|run| run.lock == "quorum" && run.parameters.rate_per_s == rate);
@@ -185,7 +186,8 @@ fn locks_that_take_turns_keep_their_ratio_on_a_host_that_drifts_or_stalls() {
         [|_| 1.0, |run| 1.0 - run as f64 / 100.0, |run| if [3, 7].contains(&run) { 0.01 } else { 1.0 }];
     for speed in hosts {
         let (text, has_answer) = by_turns(|lock, run| [3_000.0, 9_000.0][lock] * speed(run));
-        let ratio = text.split_once(" times as many as leasehold").unwrap().0.rsplit(' ').next().unwrap();
+        let named = text.split_once(" times as many as leasehold").unwrap_or_else(|| panic!("{text}"));
+        let ratio = named.0.rsplit(' ').next().unwrap();
         assert!(has_answer && (2.7..3.3).contains(&ratio.parse::<f64>().unwrap()), "{text}");
     }
 }

@@ -49,6 +49,14 @@ impl<'a> Staircase<'a> {
     fn next_rate(&self) -> Option<f64> {
         let (first, last) = (self.runs.first()?, self.runs.last()?);
         let (rate_per_s, step) = (last.parameters.rate_per_s, STEPS[self.step]);
+        let is_confirmed = |before: &&Run| before.parameters.rate_per_s == rate_per_s && has_passed(before);
+        // Once it has settled, a rate must pass twice before the next is tried.
+        if self.step == STEPS.len() - 1
+            && has_passed(last)
+            && !self.runs.iter().rev().nth(1).is_some_and(is_confirmed)
+        {
+            return Some(rate_per_s);
+        }
         let is_lowest = rate_per_s <= rounded(first.parameters.rate_per_s * LOWEST_SHARE);
         let next_per_s = if has_passed(last) { rate_per_s * step } else { rate_per_s / step };
         // A step up and a step down must lead to the same rate, or no rate would get three runs.
