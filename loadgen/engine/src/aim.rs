@@ -157,7 +157,7 @@ pub fn crash(load: &Plan, restart: Duration) -> Result<Plan, Error> {
         let at = found[0].at - plan.load.warm_up;
         (plan, at, DOWN)
     } else {
-        let at = QUICK_RESTART;
+        let at = QUICK_RESTART + load.latency;
         let mut plan = lasting(load, at + lead + STAYS_DOWN, Aim::AddedLease);
         let hold = at + lead;
         plan.load.ttl = ttl.max(hold + FREE_FOR);
@@ -187,7 +187,7 @@ pub fn paused_holders(load: &Plan) -> Result<Plan, Error> {
     let pause = |node, at| Fault::once(FaultKind::PauseNode, node, at, Some(length));
     let Some((mut plan, found)) = search(load, length, aim)? else {
         let hold = QUICK_RESTART.min(ttl / 2);
-        let at = hold * 3 / 5;
+        let at = hold * 3 / 5 + load.latency;
         let mut plan = lasting(load, at + length, Aim::AddedLease);
         add(&mut plan, 0, Duration::ZERO, hold);
         add(&mut plan, 1, at + ttl + FREE_FOR, PAUSABLE_HOLD);

@@ -66,7 +66,7 @@ impl Run {
                 let (brief, target) = (printable(&fault.fault), printable(&fault.target));
                 Some(PauseCause { clause: format!("during the fault {brief} of {target}"), brief })
             }
-            None => of_outages(&outages, servers.len()),
+            None => of_outages(&outages, servers.len(), is_majority),
         }
     }
 
@@ -91,7 +91,7 @@ impl Run {
 }
 
 /// The first outage of each kind, and the quarantine if there is one, since that outlasts all else.
-fn of_outages(outages: &[(usize, &Outage)], servers: usize) -> Option<PauseCause> {
+fn of_outages(outages: &[(usize, &Outage)], servers: usize, is_majority: bool) -> Option<PauseCause> {
     let quarantine = outages.iter().find(|(_, outage)| outage.cause.contains("quarantine"));
     let clauses = [OutageKind::NoAnswer, OutageKind::NoVote].into_iter().filter_map(|kind| {
         let of_kind = || quarantine.into_iter().chain(outages).filter(move |(_, outage)| outage.kind == kind);
@@ -101,12 +101,15 @@ fn of_outages(outages: &[(usize, &Outage)], servers: usize) -> Option<PauseCause
         Some(format!("{who} {} ({})", kind.words(), printable(&of_kind().next()?.1.cause)))
     });
     let brief = match (quarantine, outages.first()?.1.kind) {
+        _ if !is_majority => "a server was out",
         (Some(_), _) => "quarantine",
         (None, OutageKind::NoAnswer) => "server down",
         (None, OutageKind::NoVote) => "no votes",
     };
+    // The other servers could have gone on.
+    let link = if is_majority { "because" } else { "while" };
     Some(PauseCause {
         brief: brief.to_owned(),
-        clause: format!("because {}", clauses.collect::<Vec<_>>().join(", and ")),
+        clause: format!("{link} {}", clauses.collect::<Vec<_>>().join(", and ")),
     })
 }

@@ -30,6 +30,8 @@ fn summaries_name_the_quarantine_that_stopped_the_grants() {
         let first = "paused for 1 s at second 4.1, during the fault pause-node of node 3.";
         assert!(text.contains(last) && text.contains(first), "{text}");
     }
+    run.servers.as_mut().unwrap()[1].outages.clear();
+    assert!(run.pauses_in_words()[0].contains("while 1 of 3 servers"), "one server is no cause");
 }
 
 #[test]

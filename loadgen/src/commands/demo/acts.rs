@@ -96,8 +96,8 @@ impl Act {
             ),
             Self::PausedHolder => (
                 format!(
-                    "loadgen pauses {} for {}, as a garbage collector would. Each holds a name that another node will want, \
-                     with a TTL of {ttl}. A paused holder still writes when it wakes, and no lock can prevent that. The \
+                    "loadgen pauses {} for {}, as a garbage collector would. The name that such a node holds has a TTL of {ttl}, \
+                     and another node will want it. A paused holder still writes when it wakes, and no lock can prevent that. The \
                      simulated database refuses the write if the lock gives fencing tokens.",
                     counted(plan.paused_nodes().len() as u64, "node"),
                     length(fault_ms),

@@ -212,10 +212,12 @@ fn outage(name: &str, sides: &Sides<'_>, when: &str) -> Row {
         let Some(pause) = pause else { return "no pause".to_owned() };
         let cause = run.pause_cause(pause).map_or_else(|| "cause unknown".to_owned(), |cause| cause.brief);
         match (pause.is_over, cause.as_str()) {
-            (false, "server down") => "no grants until the server is back".to_owned(),
+            (false, "server down" | "kill-endpoint") => "no grants until the server is back".to_owned(),
             (false, _) => format!("no more grants ({cause})"),
             // The row's name says so.
-            (true, "server down" | "pause-node") => format!("pause of {}", seconds(pause.length_ms())),
+            (true, "server down" | "kill-endpoint" | "stop-endpoint" | "pause-node") => {
+                format!("pause of {}", seconds(pause.length_ms()))
+            }
             (true, _) => format!("pause of {} ({cause})", seconds(pause.length_ms())),
         }
     });
