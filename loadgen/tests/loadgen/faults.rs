@@ -204,7 +204,7 @@ fn a_server_that_keeps_its_data_keeps_the_naive_lock_and_each_stop_waits_for_the
             { kind = "stop-endpoint", endpoints = [0], start = "2s", length = "100ms", every = "300ms", count = 2 },
         ]
         "#,
-        "--rate 100 --keys 1 --hold 5s --ttl 15s --wait 0s --duration 4s",
+        "--rate 100 --keys 100 --hold 4s --ttl 15s --wait 0s --duration 4s",
     );
     assert_eq!(faulty.run.json["environment"]["server"]["settings"]["appendonly"], "yes");
     assert_eq!(faulty.run.seen("exclusion_violations"), 0);

@@ -89,7 +89,7 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
 #[ignore = "trial: make trials"]
 fn the_files_of_a_run_tell_their_unit_validity_and_refusals() {
     let load =
-        "--nodes 4 --rate 800 --keys 20 --hold 5ms --wait 0s --warm-up 0s --duration 2s --cool-down 0s";
+        "--nodes 4 --rate 800 --keys 200 --hold 5ms --wait 0s --warm-up 0s --duration 2s --cool-down 0s";
     let run = Run::of(&format!("--lock setnx --memory {load}"));
     let (attempted, granted) = (count(&run.json["attempted"]), count(&run.json["granted"]));
     let valid = if run.json["valid"] == true { "#[Valid: yes]" } else { "#[Valid: no; " };
