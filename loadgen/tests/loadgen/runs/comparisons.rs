@@ -33,7 +33,7 @@ fn runs_are_compared_and_other_workloads_only_on_request() {
         "{text}"
     );
     let verbose = compare("a b --verbose").1;
-    assert!(verbose.contains("\na (SET NX + bare DEL) was safe, granted "), "{verbose}");
+    assert!(verbose.contains("\na (SET NX + bare DEL) had no double acquisition, and no "), "{verbose}");
     assert_eq!([&text, &verbose].map(|text| text.contains("| retries per grant")), [false, true]);
     assert_eq!(compare("a b --fail-if granted<101%").0, 2);
     assert_eq!(compare("a b --fail-if granted<99").0, 1);
@@ -89,7 +89,7 @@ fn folders_of_suites_are_searched_and_a_regression_in_them_fails() {
 #[ignore = "trial: make trials"]
 fn the_files_of_a_run_tell_their_unit_validity_and_refusals() {
     let load =
-        "--nodes 4 --rate 800 --keys 20 --hold 5ms --wait 0s --warm-up 0s --duration 2s --cool-down 0s";
+        "--nodes 4 --rate 800 --keys 200 --hold 5ms --wait 0s --warm-up 0s --duration 2s --cool-down 0s";
     let run = Run::of(&format!("--lock setnx --memory {load}"));
     let (attempted, granted) = (count(&run.json["attempted"]), count(&run.json["granted"]));
     let valid = if run.json["valid"] == true { "#[Valid: yes]" } else { "#[Valid: no; " };

@@ -111,6 +111,13 @@ impl Spelling {
     }
 
     pub(super) fn hold(&self, cell: &str, unit_ns: Option<f64>) -> Result<Duration, Complaint> {
+        // If nginx has tried several servers for a request, it logs the time of each.
+        let tries = || cell.split(", ").flat_map(|group| group.split(" : "));
+        if tries().nth(1).is_some() {
+            return tries()
+                .filter(|one| !Self::is_no_hold(one))
+                .try_fold(Duration::ZERO, |sum, one| Ok(sum.saturating_add(self.hold(one, unit_ns)?)));
+        }
         let Some(number) = self.number(cell)? else {
             return duration(cell).map_err(|_| NO_LENGTH);
         };
@@ -205,7 +212,12 @@ impl Spelling {
     pub(super) fn is_no_hold(cell: &str) -> bool {
         let negated =
             cell.strip_prefix('-').map(|rest| rest.trim_end_matches(char::is_alphabetic).trim_end());
-        matches!(cell, "" | "-") || negated.is_some_and(|digits| digits.replace(',', ".").parse() == Ok(1.0))
+        // Any other word rather means a wrong column.
+        let words =
+            ["n/a", "#n/a", "na", "nan", "null", "(null)", "none", "nil", "<nil>", "undefined", r"\N"];
+        cell.trim_matches('-').is_empty()
+            || words.iter().any(|word| cell.eq_ignore_ascii_case(word))
+            || negated.is_some_and(|digits| digits.replace(',', ".").parse() == Ok(1.0))
     }
 
     fn date(&mut self, text: &str) -> Result<Date, Complaint> {
