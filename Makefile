@@ -98,7 +98,7 @@ crashes: ## End and stop a paying process at each of its steps, then break six r
 	@cargo build --release --locked -p leasehold-payments
 	@$(WITH) redis postgresql -- "$(TARGET)/release/payments" points
 
-alerts: ## Cause 10 of the 16 alerts on a real Prometheus, each by its fault, in two minutes after a release build
+alerts: ## Cause 10 of the 18 alerts on a real Prometheus, each by its fault, in two minutes after a release build
 	@cargo build --release --locked -p leasehold-payments
 	@$(WITH) redis prometheus -- "$(TARGET)/release/payments" alerts
 
