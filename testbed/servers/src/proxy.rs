@@ -195,7 +195,7 @@ impl Proxy {
     /// Forwards new connections to these loopback ports by turns, as a balancer does. There must be at least one.
     pub fn balance(&self, ports: &[u16]) {
         self.link.send_modify(|link| {
-            link.targets = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect()
+            link.targets = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         });
     }
 

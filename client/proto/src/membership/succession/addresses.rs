@@ -65,7 +65,7 @@ impl Membership {
             self.undisputed().iter().filter(|&other| other != endpoint && !record.failovers).find(is_unknown);
         let is_vouched = self.undisputed().len() as usize > record.members.len() / 2;
         let is_news = reply.home.is_empty() || !self.is_at_home(endpoint);
-        peer.or((is_vouched && is_news).then_some(endpoint)).and_then(locate)
+        peer.or_else(|| (is_vouched && is_news).then_some(endpoint)).and_then(locate)
     }
 
     /// Notes the processes outside this group that have been given up. Each later roster is a reason to dial once more, because
