@@ -3,19 +3,23 @@
 use std::future::ready;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use leasehold_proto::{FencingToken, LeaseName};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
-use crate::endpoint::Endpoint;
+use crate::endpoint::{CallError, Endpoint};
 use crate::runtime::set::Set;
 use crate::system::clock;
 use crate::system::sync::lock;
 
 /// How long endpoints remember who ran a scheduled job. Longer than the longest interval.
 const RUN_TTL_MS: u64 = 40 * 24 * 3_600_000;
+/// How often a record is sent to an endpoint whose connection closes under it.
+const WRITES_MAX: u32 = 3;
 
 /// The status of a run that has failed, and has no exit status.
 pub(crate) const FAILED: u8 = 1;
@@ -91,7 +95,15 @@ impl RunRecord {
                     return true;
                 }
             }
-            server.write(key, text, RUN_TTL_MS, timeout_ms).await.is_ok()
+            // A connection that closes must not make a finished run look crashed. A later repeat could replace the next run's record.
+            let until = Instant::now() + Duration::from_millis(timeout_ms.into());
+            for _ in 0..WRITES_MAX {
+                match server.write(key.clone(), text.clone(), RUN_TTL_MS, timeout_ms).await {
+                    Err(CallError::Unknown(_)) if Instant::now() < until => {}
+                    outcome => return outcome.is_ok(),
+                }
+            }
+            false
         }
     }
 }
