@@ -1,6 +1,6 @@
 //! The manual's recipes for restarts, spares and moves. The last four cases each break a condition, and must do harm.
 
-use leasehold_test_servers::{Data, RedisServers, Server, ServerOptions};
+use leasehold_test_servers::{Data, Proxy, RedisServers, Server, ServerOptions};
 
 use crate::printed::{Only, lasting, options, start, three};
 use crate::scene::{NEW, Scene, Verdict};
@@ -77,14 +77,18 @@ pub(crate) fn an_empty_standby_takes_over() -> Verdict {
     scene.end(&only.url())
 }
 
-/// The only server, and a standby from its backup whose quarantine is over.
-fn with_standby() -> (Only, Server, Scene) {
+/// The only server, and a standby from its backup whose quarantine is over. A second name of the server leads to the standby,
+/// which would not vote at an address that its set does not know.
+fn with_standby() -> (Only, Server, Proxy, Scene) {
     let (only, mut scene) = Only::begin(start(options()), NEW);
+    let name = Proxy::start(only.server.port()).unwrap();
+    scene.ask("doctor", &name.url());
     only.server.ask("SAVE").unwrap();
     let standby = only.server.copy().unwrap();
-    let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", standby.url()), &[]);
+    name.set_target(standby.port());
+    let told = scene.shell(&format!("leasehold doctor --wait --endpoints {}", name.url()), &[]);
     assert!(told.contains("stop the original, and only then restart the copy"), "{told}");
-    (only, standby, scene)
+    (only, standby, name, scene)
 }
 
 fn restart_with_data(server: &mut Server) {
@@ -93,24 +97,24 @@ fn restart_with_data(server: &mut Server) {
 }
 
 pub(crate) fn a_standby_from_a_backup_takes_over() -> Verdict {
-    let (mut only, mut standby, scene) = with_standby();
+    let (mut only, mut standby, _, scene) = with_standby();
     only.give_way(standby.port(), || restart_with_data(&mut standby));
     scene.end(&only.url())
 }
 
 /// The worst case: nothing tells the holder of the switch, so it counts on its lease until the deadline.
 pub(crate) fn the_holder_cannot_reach_that_standby() -> Verdict {
-    let (mut only, mut standby, scene) = with_standby();
+    let (mut only, mut standby, name, scene) = with_standby();
     only.server.kill().unwrap();
     restart_with_data(&mut standby);
-    scene.end(&standby.url())
+    scene.end(&name.url())
 }
 
 /// The holder is cut off here too. Otherwise a renewal on the standby could warn it in time, and hide the early vote.
 pub(crate) fn that_standby_is_not_restarted() -> Verdict {
-    let (mut only, standby, mut scene) = with_standby();
-    scene.ask_after(&standby.url(), || only.server.kill().unwrap());
-    scene.end(&standby.url())
+    let (mut only, _standby, name, mut scene) = with_standby();
+    scene.ask_after(&name.url(), || only.server.kill().unwrap());
+    scene.end(&name.url())
 }
 
 pub(crate) fn a_client_lists_only_new_servers_before_the_move() -> Verdict {

@@ -156,13 +156,17 @@ async fn a_single_primary_that_was_a_replica_unnoticed_does_not_grant_its_succes
     let refused = builder([first.url()]).connect().await.unwrap_err().to_string();
     assert!(refused.contains("`leasehold members create --failovers --endpoints "), "{refused}");
     admin::declare_new(builder([first.url()]).failovers(true)).await.unwrap();
+    // The holder's address follows the failover, and the set learns it beforehand.
+    let address = Proxy::start(first.port()).unwrap();
+    builder([address.url()]).connect().await.unwrap().shutdown(PATIENCE).await;
 
     // Nobody calls the first server while it is a replica. Its link then leads nowhere.
     command(&first, "FAILOVER");
     first.await_following(&second).unwrap();
     let nowhere = leasehold_test_servers::ReservedPort::free().unwrap();
     command(&first, &format!("REPLICAOF 127.0.0.1 {}", nowhere.number()));
-    let holder = builder([second.url()]).connect().await.unwrap();
+    address.set_target(second.port());
+    let holder = builder([address.url()]).connect().await.unwrap();
     let held = holder.lease("job").wait(PATIENCE).acquire().await.unwrap();
     second.kill().unwrap();
     command(&first, "REPLICAOF NO ONE");

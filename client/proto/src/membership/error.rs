@@ -219,7 +219,7 @@ impl MembershipError {
                 remedy![
                     format!("give each URL that database number (/{database}), or give a new application its own "),
                     Setting::Namespace,
-                    ". For applications that have always differed only by their database, see \"Namespaces\" in docs/deploy.md"
+                    ". Only for separate applications that have always differed by their database alone, see \"Namespaces\" in docs/deploy.md"
                 ],
             ),
             Self::Unconfirmed { missing: Some(missing) } => (
