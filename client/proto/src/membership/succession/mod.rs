@@ -111,7 +111,7 @@ impl Membership {
     }
 
     /// The endpoints whose votes in a pending round may be those of a process that the endpoint does not count, whose reply
-    /// to a [`JoinRequest`] was handled last. Each is reported once.
+    /// to a request to join was handled last. Each is reported once.
     #[must_use]
     pub const fn contradicted(&self) -> EndpointSet {
         self.succession.agreement.contradicted
