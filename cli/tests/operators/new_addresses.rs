@@ -88,7 +88,9 @@ async fn a_dead_member_is_replaced_with_any_list_and_no_lease_or_start_is_lost()
         assert!(lease.is_valid(), "{made} {listed:?}");
 
         site.shell(&NEW).ok("doctor");
-        site.shell(&NEW).ok("status account").has("3 of 3 endpoints");
+        site.shell(&NEW).ok("status account").has("account: held");
+        let token = format!(":{},", lease.fencing_token());
+        assert!(site.0[3].says("FCALL lh_show 0 lh@0 account", &token), "the new server has a copy");
         site.shell(&NEW).exits(121, JOB);
         assert!(site.0[3].says("GET lh:started:report", "period="));
         lease.release().await.unwrap();

@@ -123,5 +123,7 @@ async fn a_client_that_still_reaches_the_old_server_is_told_that_it_was_given_up
     let state = || client.endpoints()[2].state.to_string();
     wait_until("the old server is barred", || state().contains("have given this server up")).unwrap();
     assert!(lease.is_valid());
-    assert!(succeed("status job", &set.urls).contains("3 of 3 endpoints"));
+    // Only a copy can bring the lock to the new server. The others get it with the next renewal at the latest.
+    let is_everywhere = || succeed("status job", &set.urls).contains("3 of 3 endpoints");
+    wait_until("every server has the lock", is_everywhere).unwrap();
 }
