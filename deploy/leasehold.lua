@@ -1567,6 +1567,7 @@ do -- queue.lua
 local QUEUE_LEN_MAX = 1024
 local FRONT_LEN = 2 -- a reminded waiter has the time of two hand-overs to ask again
 local FAR = 1048576 -- added to the number of waiters ahead.
+local DEAF_US = 150000 -- a waiter that has got the lock from another server asks again within this time
 local TICKET_SLACK_US = 500000 -- how far a ticket may be from this server's clock, not counting the time waited
 local TICKET_AGE_US_MAX = 3600000000
 
@@ -1693,7 +1694,10 @@ end
 --
 -- A waiter that was just reminded must not lose its turn to a quicker one, so the lock is kept free for it. Only a release begins that,
 -- because any number of paused waiters could otherwise take turns at keeping it.
-function hand_over(name, queue, asker, place)
+--
+-- The same holds for a waiter that does not listen, if the `giver` of the lock has just joined the queue again, as in a tie. That waiter
+-- may have the lock on another server, and the giver would get this one back for ever.
+function hand_over(name, queue, asker, place, giver)
   if quarantine_ms > 0 or trouble then return nil end -- a grant would be a vote
   if note_on(space.graces, space.lock .. name) then return nil end
   if not asker and grant_claim(name, queue) then return nil end
@@ -1703,8 +1707,13 @@ function hand_over(name, queue, asker, place)
     if waiter == own then remove_waiter(queue, rank) end
     if waiter == own or place and place <= waiter.place then return nil end
     if now_us < waiter.fresh_until_us then
+      local is_granted, again = grant_to(name, waiter), giver and queue.of[giver]
+      if not is_granted and again and again ~= waiter and again.fresh_until_us == now_us + 2 * pace_us(again) then
+        queue.kept_until_us = now_us + DEAF_US
+      end
+      if not is_granted and now_us < queue.kept_until_us then return (queue.kept_until_us - now_us) / 1000 end
       remove_waiter(queue, rank)
-      if grant_to(name, waiter) then return waiter.given_ms end
+      if is_granted then return waiter.given_ms end
     else
       if not asker then queue.kept_until_us = (waiter.is_far and now_us or queue.reminded_us) + floor(waiter.given_ms / 8) * 1000 end
       if now_us < queue.kept_until_us then return (queue.kept_until_us - now_us) / 1000 end
@@ -1784,7 +1793,7 @@ function release(name, owner)
   if queue then
     leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and not held then hand_over(name, queue) end
+    if is_own or is_own_grace and not held then hand_over(name, queue, nil, nil, client_of(owner)) end
     tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end

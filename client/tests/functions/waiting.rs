@@ -202,6 +202,26 @@ fn who_has_waited_longer_than_the_whole_queue_takes_a_free_lock() {
     assert_eq!(ahead(&subject.ask(wait("job", FIRST, 2 * SECOND_US))), 0, "the queue is kept");
 }
 
+/// Two waiters have the lock on one server each. The older one's subscription here is dead, so it gets no hand-over.
+#[test]
+#[cfg(target_os = "linux")]
+fn after_a_tie_the_lock_is_kept_for_an_older_waiter_that_does_not_listen() {
+    let subject = VotingServer::with_still_clock(leasehold_test_servers::ServerOptions::default());
+    let mut second = subject.listener(SECOND);
+    let again = OwnerId::of(SECOND.client(), 8);
+    for name in ["asks", "gone"] {
+        subject.take_as(name, SECOND, TTL_MS);
+        assert_eq!(ahead(&subject.ask(wait(name, FIRST, 2 * SECOND_US))), 0);
+        assert_eq!(ahead(&subject.ask(wait(name, again, SECOND_US))), 1);
+        assert_eq!(subject.ask(release(name, SECOND)), Reply::Released);
+        assert!(!is_granted(&subject.ask(wait(name, again, SECOND_US))));
+    }
+    assert!(second.hears_nothing());
+    assert!(is_granted(&subject.ask(wait("asks", FIRST, 2 * SECOND_US))));
+    subject.server.step_clock(151).unwrap();
+    assert!(is_granted(&subject.ask(wait("gone", again, SECOND_US))), "it is kept only for 150 ms");
+}
+
 #[test]
 fn a_queue_is_bounded() {
     let subject = VotingServer::start();

@@ -36,6 +36,26 @@ fn a_free_name_is_granted_although_the_roster_changes_during_the_attempt() {
     assert_eq!(simulate(&Plan::draw_from(Some(Bias::SlowPatchNight), 6), Options::default()).violations, []);
 }
 
+/// A replacement changes the voter texts twice in a row, so a request and its repeat are both refused.
+#[test]
+fn a_free_name_is_granted_although_the_roster_changes_twice_during_the_attempt() {
+    for seed in [1_025, 1_369, 1_429] {
+        let plan = Plan::draw_from(Some(Bias::SlowPatchNight), seed);
+        assert_eq!(simulate(&plan, Options::default()).violations, [], "seed {seed}");
+    }
+}
+
+/// In the first seed, the lease has not spread to the new process. In the others, the old process answers the release.
+#[test]
+fn a_release_also_ends_the_copy_on_a_new_process() {
+    for (bias, seed) in
+        [(Bias::SlowPatchNight, 1_280), (Bias::SlowPatchNight, 1_357), (Bias::PatchNight, 1_011)]
+    {
+        let plan = Plan::draw_from(Some(bias), seed);
+        assert_eq!(simulate(&plan, Options::default()).violations, [], "seed {seed}");
+    }
+}
+
 #[test]
 fn each_kind_of_set_has_a_member_replaced() {
     for (endpoints, failovers) in [(3, false), (3, true), (5, false), (5, true)] {

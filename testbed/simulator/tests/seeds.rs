@@ -110,6 +110,21 @@ fn a_leftover_lock_is_not_taken_for_that_of_a_waiter() {
     }
 }
 
+/// Waiters tie while the older one's subscription is dead, a voter dies while the token is settled, and a client of one set
+/// hears only the members of another.
+#[test]
+fn ties_with_a_deaf_waiter_lost_voters_and_other_sets_break_no_rule() {
+    for seed in [474, 1_125, 3_321, 5_070, 5_231].map(|seed| 20_270_109_000_000 + seed) {
+        assert_eq!(simulate(&Plan::draw(seed), Options::default()).violations, [], "seed {seed}");
+    }
+}
+
+/// A new set is admitted over slow links. Attempts that wait for its third member would keep 800 other callers back.
+#[test]
+fn an_attempt_with_a_contradicted_vote_is_repeated_at_once() {
+    assert_eq!(simulate(&Plan::draw(20_270_109_009_728), Options::default()).violations, []);
+}
+
 /// A move unites two sets of one, and reaches the one that was in use first.
 #[test]
 fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {

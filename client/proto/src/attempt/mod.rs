@@ -72,6 +72,8 @@ pub struct Attempt {
     waiting_since: Moment,
     /// Whether a timeout decided the attempt, rather than a reply.
     is_timed_out: bool,
+    /// Whether a voter failed while the token was settled.
+    has_lost_voter: bool,
     /// Endpoints that may hold this attempt's lock, or grant it later.
     reached: EndpointSet,
     /// Endpoints, each with those whose votes do not count together with its own.
@@ -118,6 +120,7 @@ impl Attempt {
             answered: quorum.ids().map(|_| None).collect(),
             waiting_since: t0,
             is_timed_out: false,
+            has_lost_voter: false,
             reached: params.first,
             contradictions: Vec::new(),
             request: None,
@@ -199,6 +202,12 @@ impl Attempt {
     #[must_use]
     pub const fn is_timed_out(&self) -> bool {
         self.is_timed_out
+    }
+
+    /// Whether it had a majority, and failed because a voter did not confirm the token. Another majority may grant the lock.
+    #[must_use]
+    pub const fn has_lost_voter(&self) -> bool {
+        self.has_lost_voter
     }
 
     /// Whether those that were asked first were not enough.
@@ -416,6 +425,10 @@ impl Attempt {
             }
         }
         self.decide(now);
+        if self.is_voting() && self.replies.contains(&Some(Reply::Contradicted)) {
+            // The next attempt has the new roster. It is quicker than an endpoint that may still have to be admitted.
+            self.lose(AttemptFailure::NoQuorum);
+        }
     }
 
     /// Counts the replies to the latest request, and the locks granted to earlier ones.
@@ -527,6 +540,7 @@ impl Attempt {
                 self.lose(AttemptFailure::ValidityExhausted);
             }
         } else if raise.has_failed() {
+            self.has_lost_voter = true;
             self.lose(AttemptFailure::NoQuorum);
         }
     }

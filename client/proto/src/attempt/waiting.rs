@@ -54,7 +54,8 @@
 //! arrives between the holder's releases. Each sees what a waiter sees of a missing lock, and does the same. Both are then
 //! in every queue when they release, so all endpoints hand the lock to the older one. Nobody leaves a queue.
 //!
-//! That needs queues in the same order, so the client corrects its tickets by the endpoints' clocks.
+//! That needs queues in the same order, so the client corrects its tickets by the endpoints' clocks. If the older one's
+//! subscription at an endpoint is dead, that endpoint keeps the lock free until it asks again.
 
 use crate::hash::spread;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};

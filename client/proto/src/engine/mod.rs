@@ -538,8 +538,4 @@ impl Requesters for Work {
     fn has_attempts(&self) -> bool {
         self.acquisitions.has_attempts()
     }
-
-    fn is_listening(&self) -> bool {
-        self.acquisitions.is_listening()
-    }
 }

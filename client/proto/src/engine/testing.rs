@@ -28,10 +28,6 @@ impl Requesters for Wanting {
     fn has_attempts(&self) -> bool {
         false
     }
-
-    fn is_listening(&self) -> bool {
-        false
-    }
 }
 
 /// A client that is dialling. Its request timeout is 0.5 s, and its connect timeout 2 s.

@@ -31,6 +31,7 @@ use self::shortfall::Shortfall;
 use super::fence::FencingToken;
 use super::limiter::{Demand, Turn};
 use super::quorum::{EndpointSet, Quorum};
+use super::server::SETTLING_US;
 use super::slots::Slots;
 use super::tally::Tally;
 use super::time::{Moment, NS_PER_MS};
@@ -72,6 +73,8 @@ pub struct HeldLease {
     voters: EndpointSet,
     /// The endpoints that may hold the lock. The others need no release.
     reached: EndpointSet,
+    /// From when a new process may have copied the lock, so that every endpoint needs a release.
+    copied_from: Moment,
     shortfall: Shortfall,
     round: Round,
     rounds: VecDeque<ActiveRound>,
@@ -115,6 +118,7 @@ impl HeldLease {
             degraded: false,
             voters: grant.voters,
             reached: grant.reached,
+            copied_from: t0.max(params.granted.minus_ns(params.round_ns)).plus_ns(SETTLING_US * 1_000),
             shortfall: Shortfall::default(),
             round: Round::default(),
             rounds: VecDeque::new(),
@@ -379,6 +383,9 @@ impl HeldLease {
         }
         let mut tally = Tally::new(self.quorum);
         self.quorum.all().difference(self.reached).iter().for_each(|free| _ = tally.cast(free, Vote::Yes));
+        if now >= self.copied_from {
+            self.reached = self.quorum.all();
+        }
         self.state = State::Releasing { tally, until: now.plus_ms(self.reply_timeout_ms.into()) };
         self.release_everywhere();
     }

@@ -58,7 +58,7 @@ function release(name, owner)
   if queue then
     leave_queue(queue, owner)
     -- A release that freed nothing must not grant the lock to a waiter.
-    if is_own or is_own_grace and not held then hand_over(name, queue) end
+    if is_own or is_own_grace and not held then hand_over(name, queue, nil, nil, client_of(owner)) end
     tend_queue(name, queue)
   end
   if is_own or is_own_grace then return RELEASED, 0 end

@@ -10,7 +10,7 @@ use crate::quorum::ENDPOINTS_MAX;
 pub(super) const ALL_HEARD: u16 = (1 << ENDPOINTS_MAX) - 1;
 const BARRED_MAX: usize = 16;
 /// After this time, short leases have ended, and the others have spread, so that their releases come here too.
-const SETTLING_US: u64 = 100_000;
+pub(crate) const SETTLING_US: u64 = 100_000;
 
 /// A process's roster.
 #[derive(Clone, Debug)]

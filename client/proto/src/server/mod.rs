@@ -92,4 +92,6 @@ mod votes;
 mod waiters;
 mod write;
 
+pub(crate) use entries::SETTLING_US;
 pub(crate) use locks::SEALED;
+pub(crate) use store::OTHER_VOTER;

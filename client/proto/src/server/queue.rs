@@ -9,6 +9,9 @@ use crate::validity::provisional_ttl_ms;
 use crate::wire::operation::{HandOver, Notification, Reply};
 use crate::{ClientId, FencingToken, OwnerId};
 
+/// A waiter that has got the lock from another server asks again within this time.
+const DEAF_US: u64 = 150_000;
+
 /// An eighth of the TTL of a waiter that would be granted `given_ms`.
 fn pace_us(given_ms: u32) -> u64 {
     u64::from(given_ms) * 250
@@ -133,7 +136,8 @@ impl Batch<'_> {
 
     /// Grants the free lock to the first fresh waiter that listens, and notifies it. Returns for how long the lock is another's.
     /// The lock stays free if that waiter is the asker itself, or has waited for less time than the asker. A
-    /// release has no asker, and serves a claim first. It keeps the lock free for a waiter that was just reminded.
+    /// release has no asker, and serves a claim first. It keeps the lock free for a waiter that was just reminded,
+    /// and in a tie for one that does not listen.
     pub(super) fn hand_over(
         &mut self,
         target: &Target,
@@ -165,8 +169,23 @@ impl Batch<'_> {
                     return Some((queue.kept_until_us - self.now_us) / 1_000);
                 }
                 index += 1;
-            } else if let Some(given_ms) = self.grant_to(target, queue.waiters.remove(index)) {
-                return Some(given_ms);
+                continue;
+            }
+            let given_ms = self.grant_to(target, waiter);
+            let is_tie = |again: &Waiter| {
+                again.owner.client() == target.owner.client()
+                    && again.owner != waiter.owner
+                    && again.fresh_until_us == self.now_us + 2 * pace_us(again.given_ms)
+            };
+            if given_ms.is_none() && asker.is_none() && queue.waiters.iter().any(is_tie) {
+                queue.kept_until_us = self.now_us + DEAF_US;
+            }
+            if given_ms.is_none() && self.now_us < queue.kept_until_us {
+                return Some((queue.kept_until_us - self.now_us) / 1_000);
+            }
+            queue.waiters.remove(index);
+            if given_ms.is_some() {
+                return given_ms;
             }
         }
         None

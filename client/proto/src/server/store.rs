@@ -23,6 +23,9 @@ use crate::wire::BatchReply;
 use crate::wire::operation::{Notification, Operation};
 use crate::{ClientId, FencingToken, LeaseName, OwnerId, Space};
 
+/// Why a batch is not run if it names a voter text that the server no longer has.
+pub(crate) const OTHER_VOTER: &str = "it does not vote as this member of this set";
+
 /// The data of a server, detached from it.
 #[derive(Clone, Debug, Default)]
 pub struct Data(Keyspace);
@@ -83,7 +86,7 @@ impl Store {
         }
         let admission = self.library.admission(space);
         if admission.voter().is_none_or(|own| own != voter) {
-            return Ok(BatchReply::NotAdmitted("it does not vote as this member of this set".into()));
+            return Ok(BatchReply::NotAdmitted(OTHER_VOTER.into()));
         }
         admission.voted_us = server_time_us;
         if admission.quarantine_left_ms(server_time_us) == 0 {

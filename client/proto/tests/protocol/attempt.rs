@@ -90,10 +90,17 @@ fn the_others_are_asked_once_a_reply_is_late() {
 
 #[test]
 fn a_grant_never_counts_together_with_one_that_contradicts_it() {
-    for (order, voters) in [([0, 1, 2], [0, 2]), ([1, 0, 2], [0, 2]), ([1, 2, 0], [1, 2])] {
+    let play = |order: &[usize]| {
         let mut played = Played::start(three());
         played.machine.handle_contradiction(id(0), set([1]));
-        order.into_iter().for_each(|index| played.vote(index, granted(100)));
+        order.iter().for_each(|&index| played.vote(index, granted(100)));
+        played
+    };
+    for order in [[0, 1], [1, 0]] {
+        assert_eq!(play(&order).lost(), AttemptFailure::NoQuorum, "{order:?}");
+    }
+    for (order, voters) in [([0, 2, 1], [0, 2]), ([1, 2, 0], [1, 2])] {
+        let played = play(&order);
         assert_eq!(played.won().voters, set(voters), "{order:?}");
         assert_eq!(played.won().reached, set([0, 1, 2]), "every lock is released in the end");
     }

@@ -260,6 +260,8 @@ impl World<'_> {
             }
             // An operator also moves servers that have failed to form a set for some seconds.
             LossReason::SetReplaced if self.operator.changed_at > At(0) => return,
+            // A client that hears another set, and no majority of its own, cannot tell a rival from a successor.
+            LossReason::SetReplaced if self.plan.sets.len() > 1 => return,
             LossReason::SetReplaced if !faults.iter().any(|fault| fault.kind.may_replace_set()) => {
                 "its set is said to be replaced, but nothing happened to any endpoint"
             }

@@ -14,7 +14,7 @@ use crate::engine::timing;
 use crate::fence::OwnerId;
 use crate::name::LeaseName;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
-use crate::server::SEALED;
+use crate::server::{OTHER_VOTER, SEALED};
 use crate::time::{Moment, NS_PER_MS};
 use crate::wire::operation::Reply;
 
@@ -51,7 +51,7 @@ pub(super) struct Caller {
     backoff: Option<Waiting>,
     /// When and why the last attempt failed.
     failed: Option<Box<(Moment, Refusal)>>,
-    /// Whether it has had its one further attempt after a closed connection.
+    /// Whether it has had its one further attempt after a closed connection, or a voter's failure.
     has_repeated: bool,
     timer: Option<Moment>,
 }
@@ -434,7 +434,10 @@ impl Caller {
         } else {
             cx.links.explain(ReplyTo::Attempt(id), machine.replies(), asked, machine.is_timed_out())
         };
-        let raced_reconnect = lacks_quorum && cx.links.raced_reconnect(now, asked, &replies);
+        let raced_change = lacks_quorum
+            && (cx.links.raced_reconnect(now, asked, &replies)
+                || replies.iter().flatten().any(is_from_other_voter)
+                || machine.has_lost_voter() && cx.links.is_majority_responsive());
         let raced_roster = lacks_quorum && replies.iter().flatten().any(is_from_before_roster);
         let refusal = if lacks_quorum && was_too_busy(cx.links.quorum(), &replies) {
             Refusal::Overloaded
@@ -446,7 +449,7 @@ impl Caller {
         }
         // Replies may be late only because this process was paused.
         let was_paused = lacks_quorum && asked < cx.timing.resumed_at();
-        if was_paused || raced_roster || raced_reconnect && !std::mem::replace(&mut self.has_repeated, true) {
+        if was_paused || raced_roster || raced_change && !std::mem::replace(&mut self.has_repeated, true) {
             // The failed attempt's release is queued already, and no acquisition overtakes it.
             self.ask(cx, common);
         } else if self.deadline() <= now || !is_worth_waiting(failure) {
@@ -465,6 +468,11 @@ impl Caller {
 /// Whether a vote was lost only because the roster changed during the attempt. The next attempt has the new roster.
 fn is_from_before_roster(reply: &Reply) -> bool {
     *reply == Reply::Contradicted || matches!(reply, Reply::Refused(reason) if **reason == *SEALED)
+}
+
+/// Whether the endpoint's voter text changed again while the request was repeated.
+fn is_from_other_voter(reply: &Reply) -> bool {
+    matches!(reply, Reply::Refused(reason) if **reason == *OTHER_VOTER)
 }
 
 /// Whether there is no majority only because this client has not sent its requests. If an endpoint did not answer, or

@@ -65,10 +65,6 @@ impl Acquisitions {
         !self.common.attempts.is_empty()
     }
 
-    pub(super) const fn is_listening(&self) -> bool {
-        self.common.attempts.is_listening()
-    }
-
     pub(super) fn awaits_dial(&self) -> bool {
         self.common.queues.awaits_dial()
     }

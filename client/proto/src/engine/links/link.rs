@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use super::calls::{Calls, Flight};
 use super::gate::Gate;
+use super::released::Released;
 use super::replies::{is_denial, quarantine_left_ms, reworded, uncounted};
 use super::request::{Delivery, QueuedRequest, ReplyTo, Requesters};
 use super::request_queue::{Displaced, RequestQueue};
@@ -37,8 +38,6 @@ const REFUSALS_MAX: u8 = 2;
 const RELEASE_REPEATS_MAX: u8 = 2;
 /// The pause before a refused release is repeated.
 const RELEASE_RETRY_MS: u64 = 100;
-/// How many answered releases a link remembers.
-const RELEASED_LEN_MAX: usize = 1_024;
 /// The most requests in a batch to a silent endpoint. If it is overloaded, a full one would time out again.
 const PROBE_LEN_MAX: usize = 8;
 /// How often an idle client asks each member of a set for failovers, so that a successor votes within a second.
@@ -82,8 +81,7 @@ pub(super) struct Link {
     lacks_right: bool,
     /// The session state that was last reported.
     published: Option<SessionState>,
-    /// The latest attempts whose release the endpoint has answered. An owner that has released never holds again.
-    released: VecDeque<u64>,
+    released: Released,
 }
 
 impl Link {
@@ -101,7 +99,7 @@ impl Link {
             is_refusing: false,
             lacks_right: false,
             published: None,
-            released: VecDeque::new(),
+            released: Released::default(),
         }
     }
 
@@ -131,9 +129,9 @@ impl Link {
             || self.published.as_ref().is_some_and(SessionState::is_denied)
     }
 
-    /// Whether the endpoint has lately answered a release by this owner.
+    /// Whether the endpoint has lately answered a release by this owner. That owner never holds again.
     pub(super) fn has_released(&self, owner: OwnerId) -> bool {
-        self.released.contains(&owner.attempt())
+        self.released.contains(owner)
     }
 
     /// Whether the endpoint may have got any request. Otherwise it has no lock to release.
@@ -392,7 +390,6 @@ impl Link {
         &mut self,
         now: Moment,
         common: &mut Common,
-        requesters: &impl Requesters,
         request: QueuedRequest,
         (reply, lacks_right): (Reply, bool),
     ) {
@@ -405,9 +402,8 @@ impl Link {
         } else if action == Action::Release && is_refused {
             self.queue.keep(now, request);
             self.queue.hold_kept_until(now.plus_ms(RELEASE_RETRY_MS));
-        } else if action == Action::Release && requesters.is_listening() {
-            self.released.truncate(RELEASED_LEN_MAX - 1);
-            self.released.push_front(request.operation.owner.attempt());
+        } else if action == Action::Release {
+            self.released.record(request);
         }
     }
 
@@ -418,7 +414,11 @@ impl Link {
         common: &mut Common,
         connection: Connection,
     ) -> bool {
+        let was_given_up = common.membership.wants_redial(self.id);
         let is_new = self.session.handle_connection(now, connection, &mut common.membership);
+        if is_new && was_given_up {
+            self.released.repeats().for_each(|release| self.queue.keep(now, release));
+        }
         if is_new {
             self.calls.handle_new_connection();
             self.doubted_at = Moment::default();
@@ -489,7 +489,7 @@ impl Link {
                 for (request, reply) in requests.into_iter().zip(replies) {
                     let lacks_right = is_denial(&reply);
                     let reply = reworded(if counts { reply } else { uncounted(reply) }, &common.membership);
-                    self.deliver(now, common, requesters, request, (reply, lacks_right));
+                    self.deliver(now, common, request, (reply, lacks_right));
                 }
                 return None;
             }
@@ -506,7 +506,7 @@ impl Link {
                 }
                 let lacks_right = error.trouble().kind.is_denial();
                 for request in requests {
-                    self.deliver(now, common, requesters, request, (reply.clone(), lacks_right));
+                    self.deliver(now, common, request, (reply.clone(), lacks_right));
                 }
                 return None;
             }

@@ -2,7 +2,7 @@
 //!
 //! * `request`: what goes in and comes out.
 //! * `link`: one endpoint, with its `session` (whether it may be asked), its `request_queue` (in which order), and its
-//!   `calls` (when), which measure its `round_trip`. `replies`: what it makes of them.
+//!   `calls` (when), which measure its `round_trip`. `replies`: what it makes of them. `released`: which it remembers.
 //! * `distances`: which endpoints to ask first. `dials`: which connections are worth waiting for. `roll_call`: whether a
 //!   small set may grant leases. `gate`: whether a listed set may be asked. `errands`: the calls by which a new process catches up.
 
@@ -12,6 +12,7 @@ mod distances;
 mod errands;
 mod gate;
 mod link;
+mod released;
 mod replies;
 mod request;
 mod request_queue;

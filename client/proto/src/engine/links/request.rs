@@ -13,8 +13,6 @@ pub(crate) trait Requesters {
     fn wants(&self, reply_to: ReplyTo, endpoint: EndpointId, round: Round, action: Action) -> bool;
     /// Whether any attempt exists, so that round trips are worth measuring.
     fn has_attempts(&self) -> bool;
-    /// Whether hand-overs may arrive, so that releases are worth remembering.
-    fn is_listening(&self) -> bool;
 }
 
 /// The lease that requests are for.
