@@ -85,7 +85,7 @@ bench: ## Measure, side by side with the peers, and write a table of each into r
 results: ## Record the figures of results/README.md again (about an hour on a quiet machine); run `make python` first
 	@cargo build --release --locked -p loadgen -p leasehold-cli
 	@cargo build --release --locked -p leasehold-payments
-	@$(WITH) redis postgresql -- scripts/results "$(TARGET)/release"
+	@$(WITH) redis postgresql etcd -- scripts/results "$(TARGET)/release"
 
 # How many payments `make payments` makes.
 PAYMENTS ?= 10000

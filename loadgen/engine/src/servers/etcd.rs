@@ -20,7 +20,7 @@ const READY_WITHIN: Duration = Duration::from_secs(20);
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 const REPLACE_EVERY: Duration = Duration::from_millis(100);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// A tenth of the defaults, because all members are on this machine. Shorter elections allow shorter leases.
+/// Half of the defaults, because all members are on this machine. Shorter elections allow shorter leases.
 const HEARTBEAT_MS: u32 = 50;
 const ELECTION_MS: u32 = 500;
 const NO_FSYNC: &str = "--unsafe-no-fsync";
