@@ -16,10 +16,15 @@ mod upkeep;
 
 use std::path::{Path, PathBuf};
 use std::thread;
+use std::time::Duration;
 
 use leasehold::internal::advice::Action;
 use scene::{ROOT, Verdict};
 use support::Told as _;
+
+/// The time between the starts of two cases. One thread serves the clients of all cases. If all servers and commands start
+/// at once on two cores, it gets a fortieth of one, and requests wait for longer than a TTL.
+const STAGGER: Duration = Duration::from_secs(1);
 
 /// A case's name, the case, and the harm that it must show. That is empty unless the case breaks a stated condition.
 type Case = (&'static str, fn() -> Verdict, &'static str);
@@ -132,6 +137,7 @@ fn no_page_advises_to_delete_a_servers_data() {
 fn whoever_follows_our_advice_gets_one_holder() {
     let wanted = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
     let start = |&(name, case, harm): &Case| {
+        thread::sleep(STAGGER);
         (name, harm, thread::Builder::new().name(name.to_owned()).spawn(case).unwrap())
     };
     let running: Vec<_> = CASES.iter().filter(|(name, ..)| name.contains(&wanted)).map(start).collect();
