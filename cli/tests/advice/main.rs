@@ -18,12 +18,13 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
+use leasehold::Client;
 use leasehold::internal::advice::Action;
+use leasehold_test_servers::ReservedPort;
 use scene::{ROOT, Verdict};
 use support::Told as _;
 
-/// The time between the starts of two cases. One thread serves the clients of all cases. If all servers and commands start
-/// at once on two cores, it gets a fortieth of one, and requests wait for longer than a TTL.
+/// The time between the starts of two cases, so that their servers and commands do not all start at once.
 const STAGGER: Duration = Duration::from_secs(1);
 
 /// A case's name, the case, and the harm that it must show. That is empty unless the case breaks a stated condition.
@@ -131,10 +132,21 @@ fn no_page_advises_to_delete_a_servers_data() {
     }
 }
 
+/// One thread serves the clients of all cases. Beside some 150 servers on two cores, it would get a fortieth of one, and
+/// requests would wait for longer than a TTL. So this starts it, and lowers the priority of all that the caller starts later.
+fn favour_clients() {
+    let port = ReservedPort::free().unwrap();
+    drop(
+        Client::builder().endpoints([format!("redis://127.0.0.1:{}", port.number())]).connect_lazy().unwrap(),
+    );
+    rustix::process::nice(10).unwrap();
+}
+
 /// Each case waits for quarantines, so all run side by side. `LEASEHOLD_TEST_CASE` selects those whose names contain it.
 #[test]
 #[ignore = "slow: make trials"]
 fn whoever_follows_our_advice_gets_one_holder() {
+    favour_clients();
     let wanted = std::env::var("LEASEHOLD_TEST_CASE").unwrap_or_default();
     let start = |&(name, case, harm): &Case| {
         thread::sleep(STAGGER);
