@@ -210,6 +210,18 @@ pub(crate) fn a_move_finds_a_silent_member() -> Verdict {
     scene.end(&new)
 }
 
+pub(crate) fn a_member_is_dead() -> Verdict {
+    let (mut servers, mut scene) = three(lasting());
+    let (spare, [first, second, third]) = (start(lasting()), servers.urls());
+    [&spare, &servers.servers()[0]].into_iter().for_each(share);
+    servers.server(2).kill().unwrap();
+    let told = scene.ask("doctor", &format!("{first},{second},{third}")).replace("NEW_URL", &spare.url());
+    scene.paste(&told, "members replace").has("is a member, and votes");
+    assert!(scene.is_held(), "the advice has ended the lease");
+    [&spare, &servers.servers()[0]].into_iter().for_each(assert_spared);
+    scene.end_without_repeat(&[first, second, spare.url()].join(","))
+}
+
 pub(crate) fn a_spare_is_listed_in_place_of_a_dead_member() -> Verdict {
     let (mut servers, mut scene) = three(lasting());
     let (spare, [first, second, _]) = (start(lasting()), servers.urls());

@@ -42,7 +42,7 @@ pub(super) async fn check_votes(
         let reply = match &checkup.reply {
             Ok(reply) => reply,
             Err(error) => {
-                findings.push(Finding::of(checkup, &error.trouble()));
+                findings.push(Finding::of(checkup, &membership.offer_replacement(id, error.trouble())));
                 continue;
             }
         };

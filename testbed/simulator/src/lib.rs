@@ -62,7 +62,7 @@
 //!   that missed a renewal because the client had to admit it again.
 //! * In the elections, no lease is lost.
 //! * In a patch night, a new process votes within 1 s after it answers, and at most two healthy clients read its pages. No healthy
-//!   holder loses its lease. A free name is granted within 1 s, and a busy one has a holder that often.
+//!   holder loses its lease, or fails to release it. A free name is granted within 1 s, and a busy one has a holder that often.
 //! * A failed attempt or a release leaves no key, also if the endpoint refused the release at first.
 //!
 //! In sets that a directory lists, the checker judges exclusion, fencing, late and false losses, and keys and grants after the

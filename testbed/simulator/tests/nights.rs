@@ -45,6 +45,24 @@ fn a_free_name_is_granted_although_the_roster_changes_twice_during_the_attempt()
     }
 }
 
+/// A voter restarts while the token is settled. When that times out, the client is admitting the others again.
+#[test]
+fn a_free_name_is_granted_although_a_voter_restarts_during_the_attempt() {
+    for seed in [2_007, 2_555] {
+        let plan = Plan::draw_from(Some(Bias::SlowPatchNight), seed);
+        assert_eq!(simulate(&plan, Options::default()).violations, [], "seed {seed}");
+    }
+}
+
+/// In the first seed, an endpoint contradicts others while the release is queued. In the rest, it is refused twice.
+#[test]
+fn a_release_is_confirmed_although_the_roster_changes() {
+    for seed in [2_007, 25, 207] {
+        let plan = Plan::draw_from(Some(Bias::SlowPatchNight), seed);
+        assert_eq!(simulate(&plan, Options::default()).violations, [], "seed {seed}");
+    }
+}
+
 /// In the first seed, the lease has not spread to the new process. In the others, the old process answers the release.
 #[test]
 fn a_release_also_ends_the_copy_on_a_new_process() {

@@ -125,6 +125,20 @@ fn an_attempt_with_a_contradicted_vote_is_repeated_at_once() {
     assert_eq!(simulate(&Plan::draw(20_270_109_009_728), Options::default()).violations, []);
 }
 
+/// A set is created over links of 260 ms. Callers that do not wait find 700 others before them.
+#[test]
+fn a_backlog_on_slow_links_is_no_overload() {
+    assert_eq!(simulate(&Plan::draw(20_270_109_000_005_663), Options::default()).violations, []);
+}
+
+/// Two members get new processes just after a move, before they have learned the names by which the only client knows them.
+#[test]
+fn members_that_are_taken_for_copies_vote_after_the_advised_command() {
+    let outcome = simulate(&Plan::draw(20_270_109_000_011_395), Options { trace: true, mutation: None });
+    assert!(outcome.trace.contains("MayBeCopies") && outcome.trace.contains("is Join for endpoints"));
+    assert_eq!(outcome.violations, []);
+}
+
 /// A move unites two sets of one, and reaches the one that was in use first.
 #[test]
 fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {

@@ -19,6 +19,8 @@ const REPLY_NS_MIN: u64 = 100 * NS_PER_MS;
 const SILENCE_NS_MIN: u64 = 100 * NS_PER_MS;
 /// A throttled caller with this much time left is always worth an attempt.
 const ADMISSION_NS_MAX: u64 = 100 * NS_PER_MS;
+/// The round trips that a throttled caller waits beyond the request timeout. The limit on attempts grows fourfold in them.
+const THROTTLE_ROUND_TRIPS: u64 = 2;
 /// What a caller adds to a far endpoint's time, because it asks the near ones first.
 const FAR_MARGIN_NS: u64 = 50 * NS_PER_MS;
 /// The bounds of the longest wait for the first endpoints, however slow they have been. The others may be much faster.
@@ -147,9 +149,10 @@ impl Timing {
         self.hedge_delay.wait_ns(round_trip_ns).min(limit_ns).min(self.majority_late_ns(round_trip_ns) / 2)
     }
 
-    /// How long a throttled caller waits at least. The endpoints are busy, not down, so they get the full timeout.
-    pub(super) fn throttle_deadline(&self, since: Moment) -> Moment {
-        since.plus_ms(self.request_timeout_ms.into())
+    /// How long a throttled caller waits at least. The endpoints are busy, not down, so they get the full timeout. Far
+    /// ones get more, because the limit on attempts grows only with each round trip.
+    pub(super) fn throttle_deadline(&self, since: Moment, least_ns: u64) -> Moment {
+        since.plus_ms(self.request_timeout_ms.into()).plus_ns(least_ns.saturating_mul(THROTTLE_ROUND_TRIPS))
     }
 
     /// A throttled caller that gives up before this moment would leave before endpoints can reply.

@@ -19,8 +19,17 @@ impl Membership {
     /// Why an endpoint was in quarantine when it last answered, with any remedy.
     #[must_use]
     pub fn quarantine_reason(&self, endpoint: EndpointId) -> Option<String> {
-        let quarantine = self.reply(endpoint)?.quarantine.as_ref()?;
-        let remedy = if quarantine.is_eviction() { remedy!["; ", Action::StopEvicting] } else { remedy![] };
+        let reply = self.reply(endpoint)?;
+        let quarantine = reply.quarantine.as_ref()?;
+        // It would take over another member's quarantine with that one's locks.
+        let is_alone = self.replies().filter(|(_, other)| other.quarantine.is_some()).count() == 1;
+        let remedy = if quarantine.is_eviction() {
+            remedy!["; ", Action::StopEvicting]
+        } else if reply.lack.is_some() && is_alone {
+            remedy![" (it votes sooner once it has copied the locks of all other members)"]
+        } else {
+            remedy![]
+        };
         Some(self.reader.word(&remedy![Arc::clone(&quarantine.reason), remedy]))
     }
 

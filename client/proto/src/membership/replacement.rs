@@ -194,6 +194,22 @@ impl Membership {
         trouble.map_or(Ok(()), |trouble| Err(Refusal { address, trouble }))
     }
 
+    /// Adds to an endpoint's silence how to do without its server, if it is the only member that does not vote.
+    #[must_use]
+    pub fn offer_replacement(&self, endpoint: EndpointId, silence: Trouble) -> Trouble {
+        let is_dead = matches!(silence.kind, Kind::Unanswered | Kind::Absent | Kind::UnknownHost);
+        let is_alone = |set: &&SetRecord| set.members.len() == self.undisputed().len() as usize + 1;
+        let set = self.set.as_ref().filter(|set| is_dead && !set.is_in_cluster()).filter(is_alone);
+        let member = set.and_then(|set| self.members_at(&self.addresses[endpoint.index()], set).next());
+        let (Some(member), Some(remedy)) = (member, silence.remedy.clone()) else { return silence };
+        let replace = Action::Replace { old: Arc::clone(&member.address), new: "NEW_URL".to_owned() };
+        silence.with_advice(remedy![
+            remedy,
+            ". If it is gone for good, start an empty server at NEW_URL, and ",
+            replace
+        ])
+    }
+
     /// The command that makes the listed endpoints the members without a move, if the list has one server in place of another.
     #[must_use]
     pub fn replace_command(&self) -> Option<Action> {

@@ -62,6 +62,8 @@ pub enum Rule {
     LateVote,
     /// In a patch night, more clients read pages for one process than its carriers' faults explain.
     ManyCarriers,
+    /// In a patch night, no majority confirmed a healthy holder's release.
+    FailedRelease,
 }
 
 /// A violation of a rule.

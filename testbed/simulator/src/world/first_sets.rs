@@ -1,4 +1,4 @@
-//! Operators who make a first set, with the client's own [`FirstSet`]. They die at any step.
+//! Operators who make a first set or wait for its members, with the client's own [`FirstSet`]. They die at any step.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -64,16 +64,21 @@ impl World<'_> {
             (SetCommand::Create, Some(last)) => last.members,
             _ => members,
         };
-        let list = Vec::from_iter((0..self.servers.len()).filter(|server| members & (1 << server) != 0));
-        let addresses = list.iter().map(|&server| Arc::from(address(self.plan, server))).collect();
-        let membership =
-            Membership::new(addresses, self.plan.terms.ttl_ms_max).for_failovers(self.plan.failovers);
         let goal = match command {
             SetCommand::Create => Goal::Create { sets: 1 },
             SetCommand::New => Goal::Declare,
         };
+        self.begin_command(goal, members, steps);
+    }
+
+    /// Runs a command for these servers, given as bits, under their usual names. It dies after `steps`.
+    pub(super) fn begin_command(&mut self, goal: Goal, members: u32, steps: u32) {
+        let list = Vec::from_iter((0..self.servers.len()).filter(|server| members & (1 << server) != 0));
+        let addresses = list.iter().map(|&server| Arc::from(address(self.plan, server))).collect();
+        let membership =
+            Membership::new(addresses, self.plan.terms.ttl_ms_max).for_failovers(self.plan.failovers);
         let run = self.next_serial();
-        self.note(|_| format!("operator: command {run} is {command:?} for endpoints {members:b}"));
+        self.note(|_| format!("operator: command {run} is {goal:?} for endpoints {members:b}"));
         let command = FirstSet::new(goal, membership, PATIENCE_MS);
         self.first_sets.used |= members;
         self.first_sets.runs.insert(run, Run { command, list, steps_left: steps, answers: Vec::new() });

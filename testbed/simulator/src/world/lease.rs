@@ -190,6 +190,7 @@ impl World<'_> {
             LeaseEvent::Lost { reason, .. } => self.take_loss(host, lease, reason),
             LeaseEvent::Released { confirmed } => {
                 self.note(|_| format!("host {host}: release of lease {}: confirmed {confirmed}", lease.0));
+                self.judge_night_release(host, lease, confirmed);
                 if self.hosts[host].leases.get(&lease).is_some_and(|lease| lease.is_given_up) {
                     self.wake_task_of(host, lease);
                     self.forget_lease(host, lease);

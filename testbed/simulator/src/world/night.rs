@@ -51,6 +51,14 @@ impl World<'_> {
         }
     }
 
+    /// Checks that a healthy holder's release is confirmed.
+    pub(super) fn judge_night_release(&mut self, host: usize, id: LeaseId, is_confirmed: bool) {
+        if self.is_patch_night() && !is_confirmed && self.was_well(host, self.ttl_ago()) {
+            let what = format!("host {host} got no majority for the release of lease {}", id.0);
+            self.checker.violation(Rule::FailedRelease, self.now, what);
+        }
+    }
+
     /// Checks that the busy name has a holder soon, unless a host that asks for it may have left a lock behind.
     pub(super) fn judge_busy_name(&mut self, name: usize) {
         let asks = |host: &usize| self.plan.crowd_of(*host, 0).is_none();

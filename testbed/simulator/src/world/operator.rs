@@ -4,14 +4,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use leasehold_proto::engine::{Answer, Ask};
+use leasehold_proto::engine::{Answer, Ask, SessionState};
+use leasehold_proto::membership::MembershipError;
+use leasehold_proto::membership::first_set::Goal;
 use leasehold_proto::membership::set_move::{MoveError, SetMove, Step};
 use leasehold_proto::{JoinReply, JoinRequest, Member, SetId};
 
-use super::host::address;
+use super::engines::ROOT;
+use super::host::{Host, address};
 use super::{Event, World};
 use crate::mutation::SimMutation;
-use crate::plan::{SetCommand, first_endpoints};
+use crate::plan::{Names, SetCommand, first_endpoints};
 use crate::random::{Dice, Stream};
 use crate::situation::Situation;
 use crate::time::At;
@@ -266,13 +269,18 @@ impl World<'_> {
             .or_else(|| self.is_union_interrupted().then_some(Situation::UnionInterrupted));
         let is_idle = self.operator.runs.is_empty() && !self.first_sets.is_running();
         let is_calm = is_idle && self.servers.iter().all(crate::server::Server::is_well);
-        let is_stuck = is_calm && (is_lost || undecidable.is_some());
+        let misnamed = self.list_taken_for_copies().filter(|_| !is_lost && undecidable.is_none());
+        let is_stuck = is_calm && (is_lost || undecidable.is_some() || misnamed.is_some());
         let since = self.operator.stuck_since.take().filter(|_| is_stuck);
         self.operator.stuck_since = is_stuck.then(|| since.unwrap_or(self.now));
         if since.is_none_or(|since| self.now < since.plus_ms(OPERATOR_DELAY_MS)) {
             return;
         }
         self.operator.stuck_since = None;
+        if let Some(members) = misnamed {
+            // The error advises `doctor --wait` with the names that the set knows.
+            return self.begin_command(Goal::Join, members, u32::MAX);
+        }
         if self.plan.needs_operator {
             return self.follow_runbook();
         }
@@ -283,6 +291,18 @@ impl World<'_> {
         if !is_lost || self.operator.dice.percent(50) {
             self.move_set(Target::set(self.plan.hosts[0].endpoints), u32::MAX, 0);
         }
+    }
+
+    /// The list of a host that takes members for copies, only because it knows them by other names.
+    fn list_taken_for_copies(&self) -> Option<u32> {
+        let is_misnamed = |host: &&Host| {
+            let engine = &host.engines[ROOT];
+            let mut states = engine.quorum().ids().map(|endpoint| engine.session(endpoint));
+            host.plan.names == Names::Other
+                && states
+                    .any(|state| matches!(state, SessionState::Blocked(MembershipError::MayBeCopies { .. })))
+        };
+        self.hosts.iter().find(is_misnamed).map(|host| host.plan.endpoints)
     }
 
     /// Creates a set if the current servers are empty. Otherwise moves it, as `doctor` says.

@@ -255,7 +255,8 @@ impl Caller {
 
     fn throttle(&mut self, cx: &Context, common: &mut Common) {
         self.enter(common, State::Throttled);
-        self.answers_until = cx.timing.throttle_deadline(self.began.max(common.queues.dialled_at()));
+        let since = self.began.max(common.queues.dialled_at());
+        self.answers_until = cx.timing.throttle_deadline(since, cx.links.distances().majority_least_ns());
     }
 
     /// Joins the queue for its name, unless it is already waiting.
@@ -437,7 +438,7 @@ impl Caller {
         let raced_change = lacks_quorum
             && (cx.links.raced_reconnect(now, asked, &replies)
                 || replies.iter().flatten().any(is_from_other_voter)
-                || machine.has_lost_voter() && cx.links.is_majority_responsive());
+                || machine.has_lost_voter() && cx.links.may_majority_vote());
         let raced_roster = lacks_quorum && replies.iter().flatten().any(is_from_before_roster);
         let refusal = if lacks_quorum && was_too_busy(cx.links.quorum(), &replies) {
             Refusal::Overloaded

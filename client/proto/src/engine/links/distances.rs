@@ -84,12 +84,17 @@ impl Distances<'_> {
         least_ns > FAR_NS
             && !link.calls().has_batches()
             && link.calls().unasked_ns(now) >= least_ns.saturating_mul(REMEASURE_TRIPS).min(REMEASURE_NS)
-            && least_ns > near_ns(self.of_majority(RoundTrip::least_ns))
+            && least_ns > near_ns(self.majority_least_ns())
     }
 
     /// An endpoint's fastest reply of the last minute or so.
     pub(crate) fn least_ns(&self, endpoint: EndpointId) -> u64 {
         self.links[endpoint.index()].calls().round_trip().least_ns()
+    }
+
+    /// The same for the nearest majority: its distance, without any load.
+    pub(crate) fn majority_least_ns(&self) -> u64 {
+        self.of_majority(RoundTrip::least_ns)
     }
 
     /// How long the fastest majority has taken to reply lately.

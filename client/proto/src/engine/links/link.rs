@@ -32,8 +32,8 @@ use crate::wire::call::{CallError, Connection};
 use crate::wire::operation::{Action, Reply};
 use crate::wire::{BATCH_LEN_MAX, BatchReply};
 
-/// How many times to send a request to an endpoint whose voter text keeps changing.
-const REFUSALS_MAX: u8 = 2;
+/// How many times to send a request to an endpoint whose voter text keeps changing. A replacement changes it twice.
+const REFUSALS_MAX: u8 = 3;
 /// How many times to repeat a release whose connection keeps closing.
 const RELEASE_REPEATS_MAX: u8 = 2;
 /// The pause before a refused release is repeated.
@@ -337,7 +337,7 @@ impl Link {
         }
     }
 
-    /// Refuses the requests of the rounds so far, except those of attempts, which keep the votes apart themselves.
+    /// Refuses the requests of the rounds so far whose votes could be counted with those of another process.
     pub(super) fn handle_contradiction(
         &mut self,
         now: Moment,
@@ -345,7 +345,7 @@ impl Link {
         requesters: &impl Requesters,
     ) {
         self.contradicted_at = Some(now);
-        self.refuse_queued(now, common, requesters, |request| !request.is_of_attempt(), &Reply::Contradicted);
+        self.refuse_queued(now, common, requesters, QueuedRequest::may_mix_votes, &Reply::Contradicted);
     }
 
     /// Checks the reply to a call that was made beside the session, over the connection `epoch`. Returns whether it counts.
@@ -458,10 +458,8 @@ impl Link {
         let Flight { sent, epoch, mut requests, .. } = self.calls.end_batch(call)?;
         // A call over an earlier connection may end after a contradiction, and must not be repeated beyond it.
         if self.contradicted_at.is_some_and(|at| sent < at) {
-            let votes = requests.iter_mut().filter(|request| request.operation.action != Action::Release);
-            votes
-                .filter(|request| !request.is_of_attempt())
-                .for_each(|request| request.failed_sends = REFUSALS_MAX);
+            let votes = requests.iter_mut().filter(|request| request.may_mix_votes());
+            votes.for_each(|request| request.failed_sends = REFUSALS_MAX);
         }
         let is_current = epoch == self.session.epoch();
         match &answer {
@@ -511,7 +509,7 @@ impl Link {
                 return None;
             }
         };
-        // The requests are sent once more after the endpoint has been admitted again.
+        // The requests are repeated after the endpoint has been admitted again.
         if is_current {
             self.session.handle_change(now, &mut common.membership);
         }

@@ -165,6 +165,11 @@ impl Links {
         self.is_majority(Link::is_responsive)
     }
 
+    /// The same, but also while some are being admitted.
+    pub(super) fn may_majority_vote(&self) -> bool {
+        self.is_majority(Link::may_vote)
+    }
+
     /// Whether a majority has given these replies, or answered any other request since `asked`.
     pub(super) fn has_majority_answered(&self, asked: Moment, replies: &[Option<Reply>]) -> bool {
         self.is_majority(|link| has_answered(link, replies) || link.calls().answered_at() > asked)
@@ -381,7 +386,7 @@ impl Links {
         }
     }
 
-    /// Refuses the requests for an endpoint that contradicts others, except those of attempts.
+    /// Refuses the requests for an endpoint that contradicts others, except releases and those of attempts.
     pub(super) fn handle_contradiction(
         &mut self,
         now: Moment,

@@ -70,8 +70,10 @@ pub(super) struct QueuedRequest {
 }
 
 impl QueuedRequest {
-    pub(super) const fn is_of_attempt(&self) -> bool {
-        matches!(self.reply_to, ReplyTo::Attempt(_))
+    /// Whether its reply could count together with that of a process which this endpoint contradicts. An attempt keeps such
+    /// votes apart itself, and a release grants nothing.
+    pub(super) fn may_mix_votes(&self) -> bool {
+        !matches!(self.reply_to, ReplyTo::Attempt(_)) && self.operation.action != Action::Release
     }
 
     /// Whether the request is too late to be useful. A release never is: a grace lock, or a lock extended by
