@@ -26,7 +26,7 @@ impl Membership {
         let remedy = if quarantine.is_eviction() {
             remedy!["; ", Action::StopEvicting]
         } else if reply.lack.is_some() && is_alone {
-            remedy![" (it votes sooner once it has copied the locks of all other members)"]
+            remedy!["; it votes sooner once it has copied the locks of all other members"]
         } else {
             remedy![]
         };

@@ -18,12 +18,15 @@ pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> O
         .or_else(|| short_pauses(plan, faults))
 }
 
-/// Each stop waits for the one before, so slow restarts can push the last one out of the run.
+/// Each stop waits for the one before, so slow restarts can push the last ones out of the run. That matters only if a server
+/// had no turn: stops that repeat until the end always fall behind.
 fn unfinished_stops(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
-    let planned = plan.planned_faults().iter().filter(|fault| fault.kind == FaultKind::StopEndpoint).count();
-    let begun = faults.iter().filter(|fault| fault.fault == FaultKind::StopEndpoint.name()).count();
-    (begun < planned)
-        .then(|| format!("the load ended after {begun} of {planned} restarts. Use a longer --duration"))
+    let all = plan.planned_faults();
+    let planned = all.iter().filter(|fault| fault.kind == FaultKind::StopEndpoint);
+    let begun = faults.iter().filter(|fault| fault.fault == FaultKind::StopEndpoint.name());
+    let is_missed = planned.clone().any(|stop| begun.clone().all(|line| line.target != stop.target()));
+    let (begun, planned) = (begun.count(), planned.count());
+    is_missed.then(|| format!("the load ended after {begun} of {planned} restarts. Use a longer --duration"))
 }
 
 /// A restart exposes a lock only if a lease outlasts it, and somebody asks for that name afterwards. The shortest ones
@@ -163,6 +166,14 @@ mod tests {
         let plan = Plan::of(find("patch-night").unwrap(), LEASEHOLD, 1);
         assert_eq!(longer_by(&plan, 100.0), None);
         assert!(off_plan(&plan, &lines(&plan, 0.0)[..2], true).unwrap().contains("after 2 of 3 restarts"));
+    }
+
+    #[test]
+    fn a_later_round_of_restarts_may_be_cut_short() {
+        let mut plan = Plan::of(find("patch-night").unwrap(), LEASEHOLD, 1);
+        plan.faults[0].when.count = None;
+        let lines = lines(&plan, 0.0);
+        assert_eq!((lines.len(), off_plan(&plan, &lines[..4], true)), (5, None));
     }
 
     #[test]
