@@ -139,6 +139,14 @@ fn members_that_are_taken_for_copies_vote_after_the_advised_command() {
     assert_eq!(outcome.violations, []);
 }
 
+/// An operator gives up on a move, which has left servers out of the set that still votes.
+#[test]
+fn an_abandoned_move_ends_when_it_is_repeated_as_advised() {
+    let outcome = simulate(&Plan::draw(20_270_109_100_016_668), Options { trace: true, mutation: None });
+    assert!(outcome.trace.contains("Blocked(Unfinished"), "this seed draws another plan");
+    assert_eq!(outcome.violations, []);
+}
+
 /// A move unites two sets of one, and reaches the one that was in use first.
 #[test]
 fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {

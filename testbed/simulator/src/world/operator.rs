@@ -61,6 +61,15 @@ pub(super) enum OperatorEvent {
     Repeat { target: Target, tries: u32 },
 }
 
+/// A remedy that a client's error names although a set votes. Servers are bits.
+#[derive(Clone, Copy)]
+enum Advice {
+    /// Run `doctor --wait` with the names that the set knows, because the client takes these servers for copies.
+    WaitUnderKnownNames(u32),
+    /// Repeat the move to these members.
+    RepeatMove(u32),
+}
+
 /// The move that an operator has begun last.
 #[derive(Clone, Copy)]
 pub(super) struct LastMove {
@@ -269,17 +278,18 @@ impl World<'_> {
             .or_else(|| self.is_union_interrupted().then_some(Situation::UnionInterrupted));
         let is_idle = self.operator.runs.is_empty() && !self.first_sets.is_running();
         let is_calm = is_idle && self.servers.iter().all(crate::server::Server::is_well);
-        let misnamed = self.list_taken_for_copies().filter(|_| !is_lost && undecidable.is_none());
-        let is_stuck = is_calm && (is_lost || undecidable.is_some() || misnamed.is_some());
+        let advice = self.open_advice().filter(|_| !is_lost && undecidable.is_none());
+        let is_stuck = is_calm && (is_lost || undecidable.is_some() || advice.is_some());
         let since = self.operator.stuck_since.take().filter(|_| is_stuck);
         self.operator.stuck_since = is_stuck.then(|| since.unwrap_or(self.now));
         if since.is_none_or(|since| self.now < since.plus_ms(OPERATOR_DELAY_MS)) {
             return;
         }
         self.operator.stuck_since = None;
-        if let Some(members) = misnamed {
-            // The error advises `doctor --wait` with the names that the set knows.
-            return self.begin_command(Goal::Join, members, u32::MAX);
+        match advice {
+            Some(Advice::WaitUnderKnownNames(list)) => return self.begin_command(Goal::Join, list, u32::MAX),
+            Some(Advice::RepeatMove(members)) => return self.move_set(Target::set(members), u32::MAX, 0),
+            None => {}
         }
         if self.plan.needs_operator {
             return self.follow_runbook();
@@ -293,16 +303,23 @@ impl World<'_> {
         }
     }
 
-    /// The list of a host that takes members for copies, only because it knows them by other names.
-    fn list_taken_for_copies(&self) -> Option<u32> {
-        let is_misnamed = |host: &&Host| {
-            let engine = &host.engines[ROOT];
-            let mut states = engine.quorum().ids().map(|endpoint| engine.session(endpoint));
-            host.plan.names == Names::Other
-                && states
-                    .any(|state| matches!(state, SessionState::Blocked(MembershipError::MayBeCopies { .. })))
+    /// What a client's error asks an operator to do. Nobody does it before the faults are over, so that they meet such states.
+    fn open_advice(&self) -> Option<Advice> {
+        let advice_of = |host: &Host, state| match state {
+            SessionState::Blocked(MembershipError::MayBeCopies { .. }) if host.plan.names == Names::Other => {
+                Some(Advice::WaitUnderKnownNames(host.plan.endpoints))
+            }
+            SessionState::Blocked(MembershipError::Unfinished { members }) => {
+                let is_named = |&server: &usize| members.contains(&address(self.plan, server));
+                let named = (0..self.plan.named_servers()).filter(is_named);
+                Some(Advice::RepeatMove(named.fold(0, |bits, server| bits | 1 << server)))
+            }
+            _ => None,
         };
-        self.hosts.iter().find(is_misnamed).map(|host| host.plan.endpoints)
+        self.hosts.iter().filter(|_| self.now >= self.plan.length).find_map(|host| {
+            let engine = &host.engines[ROOT];
+            engine.quorum().ids().find_map(|endpoint| advice_of(host, engine.session(endpoint)))
+        })
     }
 
     /// Creates a set if the current servers are empty. Otherwise moves it, as `doctor` says.
