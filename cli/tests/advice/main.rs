@@ -52,7 +52,7 @@ cases! {
     printed::a_caller_wants_a_longer_ttl [Action::ChangeMaxTtl(_)],
     printed::a_move_finds_a_silent_member [Action::MoveWithout(_)],
     printed::a_spare_is_listed_in_place_of_a_dead_member [Action::Replace { .. }],
-    printed::a_member_is_dead [Action::Replace { .. }],
+    printed::a_member_is_dead,
     printed::a_move_is_killed_halfway,
     printed::a_copy_is_listed_beside_its_original [Action::Forget(_)],
     printed::a_copy_of_the_only_server_is_listed_beside_it [Action::DropCopy],
