@@ -1,5 +1,6 @@
 //! Tests how the library serves the clients of 0.2.0 beside rosters. `make rollout` has real ones.
 
+use leasehold_proto::membership::page::{CarriedPage, LAST_CURSOR, Page};
 use leasehold_proto::membership::roster::{Confirmation, Entry, Roster};
 use leasehold_proto::server::library::LIBRARY;
 use leasehold_proto::wire::BatchReply;
@@ -132,6 +133,35 @@ fn pages_and_unmarked_votes_are_a_ttl_apart_and_releases_always_pass() {
     assert!(matches!(witness.ask_unmarked(acquire("job")), Reply::Granted { .. }));
     witness.pass(QUARANTINE_MS);
     assert!(witness.serves_pages());
+}
+
+/// It could not catch up beside those clients, and has served its quarantine. Then another member restarts, and offers a page.
+#[test]
+fn a_process_that_serves_unmarked_votes_takes_no_page() {
+    let witness = Witness::start(LIBRARY);
+    let process = witness.propose(OLD);
+    let confirmation = Confirmation { process, epoch: 1, wait_ms: Some(1), rest_ms: 0, heard: 0b11 };
+    witness.join(&JoinRequest::Confirm(confirmation));
+    witness.pass(QUARANTINE_MS);
+    assert!(matches!(witness.ask_unmarked(acquire("job")), Reply::Granted { .. }));
+    let offer_page = || {
+        let JoinReply { lack, roster, server_time_us, .. } = witness.join(&JoinRequest::TakeTurn);
+        let page = CarriedPage {
+            source: OLD,
+            entries: roster.unwrap().roster.entries,
+            cursor: 0,
+            asked_us: server_time_us,
+            wait_ms: 0,
+            barred: Vec::new(),
+            page: Page { next: LAST_CURSOR, sealed: 0, complete_ms: 0, notes: Vec::new() },
+        };
+        let has_caught_up = witness.join(&JoinRequest::WritePage(Box::new(page))).lack.is_none();
+        (lack.unwrap().turn_ms == 0, has_caught_up)
+    };
+    assert_eq!(offer_page(), (false, false));
+    assert!(matches!(witness.ask_unmarked(acquire("other")), Reply::Granted { .. }));
+    witness.pass(QUARANTINE_MS);
+    assert_eq!(offer_page(), (true, true));
 }
 
 #[test]

@@ -16,8 +16,9 @@ local LOCK, REVOCATION, START = byte('lvj', 1, 3)
 
 local has_turn = false -- whether the current call has got the turn
 
+-- A page would shut out the clients of 0.2.0. Its source may be too new to have met them: see old_clients.lua.
 local function may_copy()
-  return space.lack and space.roster and space.roster.is_confirmed and may_lock_all(space)
+  return space.lack and space.roster and space.roster.is_confirmed and may_lock_all(space) and now_us >= space.unmarked_until_us
 end
 
 local function give_turn()
