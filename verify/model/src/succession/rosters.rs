@@ -209,7 +209,9 @@ impl Succession {
         }
         (this.is_confirmed, this.is_successor) = (true, false);
         this.heard |= if self.tracks_votes() { heard } else { self.others(member) };
-        this.reset_cursors();
+        if !self.breaks(ModelMutation::CursorsKept) {
+            this.reset_cursors();
+        }
     }
 
     /// How long a lease may last that has the votes of this process's member and of an earlier process of `member`.
