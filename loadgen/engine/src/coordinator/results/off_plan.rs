@@ -18,15 +18,18 @@ pub(super) fn off_plan(plan: &Plan, faults: &[FaultLine], is_spanned: bool) -> O
         .or_else(|| short_pauses(plan, faults))
 }
 
-/// Each stop waits for the one before, so slow restarts can push the last ones out of the run. That matters only if a server
-/// had no turn: stops that repeat until the end always fall behind.
+/// Each stop waits for the one before, so slow restarts can push the last ones out of the run. Stops that repeat until the
+/// end always fall behind, so for those it suffices that each server had a turn.
 fn unfinished_stops(plan: &Plan, faults: &[FaultLine]) -> Option<String> {
     let all = plan.planned_faults();
     let planned = all.iter().filter(|fault| fault.kind == FaultKind::StopEndpoint);
     let begun = faults.iter().filter(|fault| fault.fault == FaultKind::StopEndpoint.name());
     let is_missed = planned.clone().any(|stop| begun.clone().all(|line| line.target != stop.target()));
     let (begun, planned) = (begun.count(), planned.count());
-    is_missed.then(|| format!("the load ended after {begun} of {planned} restarts. Use a longer --duration"))
+    let repeats =
+        plan.faults.iter().any(|spec| spec.kind == FaultKind::StopEndpoint && spec.when.count.is_none());
+    (is_missed || begun < planned && !repeats)
+        .then(|| format!("the load ended after {begun} of {planned} restarts. Use a longer --duration"))
 }
 
 /// A restart exposes a lock only if a lease outlasts it, and somebody asks for that name afterwards. The shortest ones
@@ -169,11 +172,13 @@ mod tests {
     }
 
     #[test]
-    fn a_later_round_of_restarts_may_be_cut_short() {
+    fn only_restarts_without_a_count_may_be_cut_short() {
         let mut plan = Plan::of(find("patch-night").unwrap(), LEASEHOLD, 1);
         plan.faults[0].when.count = None;
         let lines = lines(&plan, 0.0);
         assert_eq!((lines.len(), off_plan(&plan, &lines[..4], true)), (5, None));
+        plan.faults[0].when.count = Some(5);
+        assert!(off_plan(&plan, &lines[..4], true).unwrap().contains("after 4 of 5 restarts"));
     }
 
     #[test]
