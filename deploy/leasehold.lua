@@ -1537,11 +1537,12 @@ function last_start(name, _, period)
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the memory had no room for the start.
+-- The text tells the record's age, should the client's mark not arrive.
 function record_start(name, owner, period)
   local held, end_us = note_on(space.locks, space.lock .. name)
   if not held then return MISSING, 0 end
   if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
-  return yes(write_job(space.last_start .. name, owner, period) and 0 or 1)
+  return yes(write_job(space.last_start .. name, owner .. ' lifetime=' .. period, period) and 0 or 1)
 end
 end
 
@@ -2434,7 +2435,21 @@ local function copy_lock(lock, holder, end_us)
   return true
 end
 
--- Of two records, the one that lasts longer is the newer. Returns whether there was room.
+local function age_ms_of(text, left_ms)
+  local lifetime_ms = tonumber(text:match(' lifetime=(%d+)'))
+  return lifetime_ms and lifetime_ms >= left_ms and lifetime_ms - left_ms
+end
+
+-- No start ends before an earlier one, but a shorter interval ends with it, and a copy gains the time of its journey. So between two
+-- starts that end together, their ages decide.
+local function is_newer(text, left_ms, own, own_ms)
+  if not own then return left_ms > 0 end
+  local age_ms, own_age_ms = age_ms_of(text, left_ms), age_ms_of(own, own_ms)
+  if age_ms and own_age_ms and math.abs(left_ms - own_ms) * 1000 <= Entries.LATE_US then return left_ms > 0 and age_ms < own_age_ms end
+  return left_ms > own_ms
+end
+
+-- Returns whether there was room.
 local function copy_note(name, text, left_ms)
   local kind, rest = byte(name), sub(name, 2)
   has_voted[space.name] = true -- its set has
@@ -2443,8 +2458,8 @@ local function copy_note(name, text, left_ms)
   if kind == REVOCATION then
     set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
   elseif kind == START then
-    local _, own_ms = read_job(space.last_start .. rest)
-    if left_ms > (own_ms or 0) then write_job(space.last_start .. rest, text, left_ms) end
+    local key = space.last_start .. rest
+    if is_newer(text, left_ms, read_job(key)) then write_job(key, text, left_ms) end
   elseif left_ms > max(call('PTTL', space.last_run .. rest), 0) then
     call('SET', space.last_run .. rest, text, 'PX', format('%.0f', left_ms))
   end

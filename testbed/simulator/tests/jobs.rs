@@ -53,6 +53,20 @@ fn two_unconfirmed_starts_do_not_look_like_a_confirmed_one() {
     assert_eq!(simulate(&JobPlan::draw_without_pages(5_488), None).violations, []);
 }
 
+/// The last start ends between the reads of its TTL and of its text, while a server catches up.
+#[test]
+fn a_record_that_ends_in_a_patch_night_casts_no_doubt() {
+    assert_eq!(simulate(&JobPlan::draw_patch_nights(748), None).violations, []);
+}
+
+/// A server misses the mark of a start, or a copy replaces it. Later the interval is shortened.
+#[test]
+fn a_start_without_its_mark_tells_its_age() {
+    for plan in [JobPlan::draw(7_959), JobPlan::draw_patch_nights(1_469), JobPlan::draw_patch_nights(8_364)] {
+        assert_eq!(simulate(&plan, None).violations, [], "{}", plan.seed);
+    }
+}
+
 #[test]
 fn each_broken_rule_is_found() {
     for &mutation in <JobMutation as strum::VariantArray>::VARIANTS {

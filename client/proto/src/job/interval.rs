@@ -37,6 +37,8 @@ pub struct IntervalStart {
     /// When this attempt asked for its last read, and whether that has the doubts.
     sent: Moment,
     has_doubts: bool,
+    /// How often this attempt has read again because a text was missing.
+    rereads: usize,
     lifetime_ms: u32,
     was_unknown: bool,
 }
@@ -53,6 +55,7 @@ impl IntervalStart {
             steps: VecDeque::new(),
             sent: call.begun,
             has_doubts: false,
+            rereads: 0,
             lifetime_ms: call.interval_ms,
             was_unknown: false,
         }
@@ -131,13 +134,19 @@ impl IntervalStart {
         // Without its text, an old record would pass for a new one, and the job would be skipped in silence.
         let mut reading = reading.clone();
         let has_start = reading.start.entries().next().is_some();
+        let mut lacks_text = false;
         for answers in [&mut reading.start].into_iter().chain(&mut reading.directory) {
-            disregard_unread(answers);
+            lacks_text |= disregard_unread(answers);
         }
         let step = match self.refuse(now, &reading) {
             Some(refusal) => Step::Done(refusal),
             // An endpoint that has a record does not say whether it may have forgotten a later one.
             None if has_start && !self.has_doubts => self.read(now, true),
+            // A record may end just after its endpoint has shown it. That happens at most once on each endpoint.
+            None if lacks_text && self.has_lease && self.rereads < 2 * reading.majority - 1 => {
+                self.rereads += 1;
+                self.read(now, true)
+            }
             None => self.decide(now, &reading),
         };
         self.steps.push_back(step);
@@ -164,9 +173,11 @@ const fn ms_between(earlier: Moment, later: Moment) -> u64 {
     later.ns_since(earlier) / 1_000_000
 }
 
-/// Counts the endpoints whose record has no text as silent.
-fn disregard_unread(answers: &mut Answers) {
-    for (index, _) in Vec::from_iter(answers.entries().filter(|(_, entry)| entry.text.is_empty())) {
+/// Counts the endpoints whose record has no text as silent. Returns whether there are any.
+fn disregard_unread(answers: &mut Answers) -> bool {
+    let unread = Vec::from_iter(answers.entries().filter(|(_, entry)| entry.text.is_empty()));
+    for &(index, _) in &unread {
         answers.replies[index] = Some(Reply::Unknown("the job's last start could not be read".into()));
     }
+    !unread.is_empty()
 }

@@ -77,23 +77,33 @@ impl Entry {
         Some(Mark { period, lifetime_ms, is_first, token: field("token=").map(FencingToken::new) })
     }
 
+    /// Its TTL at the age of zero. A mark has it, and so has a server's own text since library 17.
+    fn lifetime_ms(&self) -> Option<u64> {
+        self.text.split(' ').skip(1).find_map(|field| field.strip_prefix("lifetime="))?.parse().ok()
+    }
+
+    /// How long ago it began. `None` if its text does not tell, or if the endpoint's clock was set back.
+    pub(crate) fn age_ms(&self) -> Option<u64> {
+        self.lifetime_ms()?.checked_sub(self.left_ms)
+    }
+
     /// The TTL that a client has meant, if the start lasts longer because it was written while the endpoint's clock was ahead.
     #[must_use]
     pub fn exceeded_lifetime_ms(&self) -> Option<u64> {
-        let lifetime_ms = self.mark().map_or_else(|| u32::MAX.into(), |mark| mark.lifetime_ms);
+        let lifetime_ms = self.lifetime_ms().unwrap_or_else(|| u32::MAX.into());
         (self.left_ms > lifetime_ms.saturating_add(VOTE_MS_MAX.into())).then_some(lifetime_ms)
     }
 
     /// Its age by its mark. `None` without a mark, or if the endpoint's clock was set back.
     pub(super) fn marked_age(&self) -> Option<Aged> {
-        let mark = self.mark()?;
-        Some(Aged { mark, age_ms: mark.lifetime_ms.checked_sub(self.left_ms)? })
+        Some(Aged { mark: self.mark()?, age_ms: self.age_ms()? })
     }
 
-    /// Its age for a caller with this period, whose own record would have this lifetime. One without a mark that lasts longer
-    /// may have been written just now.
+    /// Its age for a caller with this period, whose own record would have this lifetime. One that tells no age and lasts
+    /// longer may have been written just now.
     pub(super) fn age(&self, period: Period, lifetime_ms: u64) -> Aged {
         self.marked_age().unwrap_or_else(|| {
+            let lifetime_ms = self.age_ms().map_or(lifetime_ms, |age_ms| age_ms + self.left_ms);
             let period = if self.left_ms <= lifetime_ms { period } else { Period::UNKNOWN };
             let lifetime_ms = lifetime_ms.max(self.left_ms);
             Aged {

@@ -4,6 +4,7 @@ use super::batch::Batch;
 use super::entries::ALL_HEARD;
 use super::keyspace::Value;
 use super::locks::SEVERAL;
+use crate::job::records::Entry as JobEntry;
 use crate::membership::page::{CarriedPage, LAST_CURSOR, LATE_MS, Lack, Note, NoteKind};
 use crate::wire::lock_record::Lock;
 
@@ -83,7 +84,7 @@ impl Batch<'_> {
         true
     }
 
-    /// Of two records, the one that lasts longer is the newer. Returns whether there was room.
+    /// Returns whether there was room.
     fn copy_note(&mut self, Note { kind, name, text, left_ms }: &Note) -> bool {
         self.note_vote();
         let left_ms = *left_ms;
@@ -100,7 +101,8 @@ impl Batch<'_> {
             }
             NoteKind::Start => {
                 let key = self.space.started_prefix() + name;
-                if left_ms > self.read_job(&key).map_or(0, |own| own.left_ms) {
+                let copy = JobEntry { left_ms, text: text.clone() };
+                if self.read_job(&key).is_none_or(|own| is_newer(&copy, &own)) && left_ms > 0 {
                     self.write_job(&key, text, left_ms);
                 }
             }
@@ -155,4 +157,11 @@ impl Batch<'_> {
         }
         true
     }
+}
+
+/// No start ends before an earlier one, but a shorter interval ends with it, and a copy gains the time of its journey. So between
+/// two starts that end together, their ages decide.
+fn is_newer(copy: &JobEntry, own: &JobEntry) -> bool {
+    let ages = copy.age_ms().zip(own.age_ms()).filter(|_| copy.left_ms.abs_diff(own.left_ms) <= LATE_MS);
+    ages.map_or(copy.left_ms > own.left_ms, |(age_ms, own_age_ms)| age_ms < own_age_ms)
 }

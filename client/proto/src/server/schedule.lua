@@ -19,9 +19,10 @@ function last_start(name, _, period)
 end
 
 -- Records that the job starts now. Only the holder of the lock may do so. The value is 1 if the memory had no room for the start.
+-- The text tells the record's age, should the client's mark not arrive.
 function record_start(name, owner, period)
   local held, end_us = note_on(space.locks, space.lock .. name)
   if not held then return MISSING, 0 end
   if not is_owned(held, owner) then return HELD, left_ms_of(end_us) end
-  return yes(write_job(space.last_start .. name, owner, period) and 0 or 1)
+  return yes(write_job(space.last_start .. name, owner .. ' lifetime=' .. period, period) and 0 or 1)
 end

@@ -28,7 +28,8 @@ impl Batch<'_> {
     pub(super) fn record_start(&mut self, target: &Target, period_ms: u32) -> Result<Reply, Reply> {
         self.lock_of(target).own()?;
         let key = self.space.started_key(&target.name);
-        let has_room = self.write_job(&key, &target.owner.to_string(), period_ms.into());
+        let text = format!("{} lifetime={period_ms}", target.owner);
+        let has_room = self.write_job(&key, &text, period_ms.into());
         Ok(self.yes(if has_room { FencingToken::new(0) } else { UNCOPIED_START }))
     }
 }

@@ -1,5 +1,6 @@
 //! Tests what a new process copies from the other members, and when it then votes.
 
+use leasehold_proto::server::store::Value;
 use leasehold_proto::{Action, FencingToken, JoinRequest, OwnerId, Reply};
 
 use crate::servers::{FULL_MS, Set, space};
@@ -111,7 +112,7 @@ fn revocations_starts_and_runs_are_copied_and_end_the_doubt() {
     set.run(1, Action::RecordStart { period_ms: HOUR_MS });
     let now_us = set.now_us();
     set.stores[1].write(&space(), &space().revoked_key(OwnerId::new(1)), "why", 9_000, now_us).unwrap();
-    let run = leasehold_proto::server::store::Value::Text("failed".to_owned());
+    let run = Value::Text("failed".to_owned());
     set.stores[1].set("lh:run:job", run.clone(), Some(9_000), now_us);
     set.lose_data(0);
     set.catch_up();
@@ -122,6 +123,24 @@ fn revocations_starts_and_runs_are_copied_and_end_the_doubt() {
     let now_us = set.now_us();
     assert!(set.stores[0].get("lh:started:job", now_us).is_some());
     assert_eq!(set.stores[0].get("lh:run:job", now_us).map(|(value, _)| value), Some(&run));
+}
+
+/// A start with a shorter interval ends with the one before it. The copy of that one has gained a moment on an earlier journey.
+#[test]
+fn of_two_starts_that_end_together_the_younger_stays() {
+    let (older, newer) = ("period=4000000 lifetime=3600000 first=0", "owner lifetime=60000");
+    for (older_ms, kept) in [(60_020, newer), (59_980, newer), (90_000, older)] {
+        for older_at in [1, 2] {
+            let mut set = ordinary();
+            let now_us = set.now_us();
+            set.stores[older_at].write(&space(), "lh:started:job", older, older_ms, now_us).unwrap();
+            set.stores[3 - older_at].write(&space(), "lh:started:job", newer, 60_000, now_us).unwrap();
+            set.lose_data(0);
+            set.catch_up();
+            let found = set.stores[0].get("lh:started:job", set.now_us()).map(|(value, _)| value.clone());
+            assert_eq!(found, Some(Value::Text(kept.to_owned())), "{older_ms} ms on {older_at}");
+        }
+    }
 }
 
 #[test]

@@ -48,6 +48,26 @@ fn a_record_whose_text_was_not_read_is_neither_a_refusal_nor_marked_anew() {
 }
 
 #[test]
+fn a_record_that_ends_before_its_text_is_read_skips_no_job() {
+    let mut ending = on_all(Reply::Held { left_ms: 5 }, Some("period=100000 lifetime=90000 first=0"));
+    (ending.texts[0], ending.replies[2]) = (None, Some(Reply::Quarantined { left_ms: 0 }));
+    let mut ending = Reading { start: ending, ..nothing() };
+    ending.doubts[2] = Some(Reply::Quarantined { left_ms: 0 });
+    let steps = attempt(&mut call(), 0, true, &[ending.clone(), ending, nothing()]);
+    assert_eq!(steps, [Step::Record { ttl_ms: INTERVAL_MS }]);
+}
+
+#[test]
+fn a_shorter_interval_applies_at_once_if_the_mark_has_not_arrived() {
+    for (age_ms, outcome) in
+        [(20_000, Outcome::AlreadyStarted { left_ms: 40_000, token: None }), (70_000, Outcome::MayStart)]
+    {
+        let start = on_all(Reply::Held { left_ms: 900_000 - age_ms }, Some("owner lifetime=900000"));
+        assert_eq!(attempt(&mut call(), 0, false, &[Reading { start, ..nothing() }]), [Step::Done(outcome)]);
+    }
+}
+
+#[test]
 fn only_reads_without_doubt_keep_a_waiting_call_informed() {
     let doubtful =
         Reading { start: on_all(Reply::Quarantined { left_ms: 0 }, None), doubts: Vec::new(), ..nothing() };

@@ -268,10 +268,15 @@ fn text() -> impl Strategy<Value = String> {
 fn page() -> impl Strategy<Value = Join> {
     let kind = prop::sample::select(b"llllvjr").prop_map(|letter| NoteKind::of(letter).unwrap());
     let left_ms = prop::sample::select(vec![0, 3_000, 25_000, 90_000]);
-    let note = (kind, operation(), left_ms).prop_map(|(kind, Operation { name, owner, .. }, left_ms)| {
-        let name = if kind == NoteKind::Revocation { owner.to_string() } else { name.key().to_string() };
-        Note { kind, name, text: format!("{owner}:9"), left_ms }
-    });
+    let lifetime_ms = prop::option::of(prop::sample::select(vec![4_000, 30_000, 100_000]));
+    let note =
+        (kind, operation(), left_ms, lifetime_ms).prop_map(|(kind, operation, left_ms, lifetime_ms)| {
+            let Operation { name, owner, .. } = operation;
+            let lifetime =
+                lifetime_ms.filter(|_| kind == NoteKind::Start).map(|ms| format!(" lifetime={ms}"));
+            let name = if kind == NoteKind::Revocation { owner.to_string() } else { name.key().to_string() };
+            Note { kind, name, text: format!("{owner}:9{}", lifetime.unwrap_or_default()), left_ms }
+        });
     let cursor = |last| prop::sample::select(vec![0, 0, last]);
     let sealed = prop::sample::select(vec![9, 1_800_000_000_000_001]);
     let times = (prop::sample::select(vec![0, 0, 9_000]), prop::sample::select(vec![-9_000, 4_000, 90_000]));

@@ -101,8 +101,8 @@ impl<'a> Checker<'a> {
     /// Notes a text in a page for a server. A new process must take over an unconfirmed start too, because its predecessor may have
     /// confirmed it.
     pub(super) fn caught_up(&mut self, now: At, text: &str, server: usize) {
-        if self.recorded.contains_key(text) {
-            self.recorded(now, text.to_owned(), server);
+        if let Some(owner) = text.split(' ').next().filter(|&owner| self.recorded.contains_key(owner)) {
+            self.recorded(now, owner.to_owned(), server);
         }
     }
 
