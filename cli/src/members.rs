@@ -288,8 +288,8 @@ async fn replace(endpoints: &Endpoints, old: &str, new: &str) -> Result<(), Fail
     match newcomer.reason {
         None => say!("{new} is a member, and votes"),
         Some(reason) => say!(
-            "{new} is a member, but does not vote yet ({reason}). It waits while clients of 0.2.0 are in use, or another member \
-             is in quarantine; {} returns when it votes",
+            "{new} is a member, but does not vote yet ({reason}). It waits while clients of 0.2.0 are in use or another member \
+             is in quarantine, or if it has just left a set; {} returns when it votes",
             reader.word(&Check::Wait.into())
         ),
     }
