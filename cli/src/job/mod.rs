@@ -14,6 +14,7 @@ mod program;
 mod signals;
 mod task;
 mod terminal;
+mod warnings;
 pub(crate) mod watchdog;
 mod work;
 

@@ -2,12 +2,11 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind, IsTerminal as _};
-use std::sync::Once;
 use std::time::Duration;
 
 use leasehold::internal::advice::Check;
 use leasehold::internal::terminal::log;
-use leasehold::internal::{endpoints_in_trouble, keeps_missing_quorums, record_exit, warnings};
+use leasehold::internal::{endpoints_in_trouble, keeps_missing_quorums, record_exit};
 use leasehold::{
     AcquireError, Client, ConnectError, EndpointState, EndpointStatus, Lease, LeaseName, LeaseRequest,
     LeaseState, LossReason,
@@ -15,6 +14,7 @@ use leasehold::{
 use nix::sys::signal::Signal;
 use tokio::time;
 
+use super::warnings::{self, telling};
 use super::{Daemons, Output, Signals, Task, process_table, processes, program, run, status_of, watchdog};
 use crate::endpoints::word;
 use crate::exit;
@@ -101,16 +101,15 @@ pub(crate) async fn work(
         Ok(words) => words,
         Err(error) => return Ok(Work::not_started(cannot_run(&program, &error))),
     };
-    let acquired = request.clean_up_when_revoked().wait(plan.wait).acquire();
+    let acquired = telling(client, request.clean_up_when_revoked().wait(plan.wait).acquire());
     let outcome = match patiently(client, plan.name, plan.holders, TELL, acquired, signals).await {
         Ok(outcome) => outcome,
         Err(signal) => return Ok(Work::not_started(status_of(signal))),
     };
-    // The servers have answered that question by now. `elect` comes here again for each term.
-    static WARNED: Once = Once::new();
-    WARNED.call_once(|| warnings(client).iter().for_each(|warning| log!("warning: {warning}")));
+    // The servers have answered that question by now.
+    warnings::tell(client);
     let lease = outcome?;
-    let mut work = run_under(client, &lease, &words, plan, signals).await;
+    let mut work = telling(client, run_under(client, &lease, &words, plan, signals)).await;
     if plan.is_scheduled {
         record_exit(&lease, work.status).await;
     }

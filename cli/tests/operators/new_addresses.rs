@@ -1,5 +1,8 @@
 //! `members replace`, and what lists from before a replacement or a move are told.
 
+use std::io::{BufRead as _, BufReader};
+use std::process::Stdio;
+use std::sync::mpsc;
 use std::time::Duration;
 
 use leasehold::{Client, EndpointState, Lease};
@@ -113,6 +116,26 @@ async fn a_running_client_uses_the_new_server_if_it_lists_it_and_else_says_which
     wait_until("the dead server is explained", || state().contains("outdated")).unwrap();
     state().lacks("start the server");
     assert!(lease.is_valid());
+}
+
+#[test]
+fn a_running_command_logs_which_url_to_add_after_each_replacement() {
+    let mut site = Site::start("");
+    let mut job = site.shell(&OLD).command("run long -- cat");
+    let mut job = job.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let (lines, (sender, log)) = (BufReader::new(job.stderr.take().unwrap()).lines(), mpsc::channel());
+    std::thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
+    let is_held = || site.shell(&OLD).command("status long --exit-code").output().unwrap().status.success();
+    wait_until("the job runs", is_held).unwrap();
+
+    for (old, new) in [(2, 3), (3, 4)] {
+        site.0[old].kill().unwrap();
+        site.shell(&[0, 1, old]).ok(&site.replace(old, new));
+        let advice = format!("which adds {}", site.0[new].url());
+        assert!(std::iter::from_fn(|| log.recv_timeout(PATIENCE).ok()).any(|line| line.contains(&advice)));
+    }
+    drop(job.stdin.take());
+    assert!(job.wait().unwrap().success());
 }
 
 #[test]

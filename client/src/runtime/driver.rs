@@ -36,6 +36,7 @@ use crate::runtime::{forgetting, outage};
 use crate::status::EndpointState;
 use crate::system::clock::Clock;
 use crate::system::random::RandomSource;
+use crate::system::sync::lock;
 
 /// How many passes one poll makes before it yields to other tasks.
 const PASSES_MAX: u32 = 4;
@@ -375,7 +376,7 @@ impl Driver {
             Event::ListDiffers(trouble) => {
                 let warning = trouble.worded(self.engine.reader());
                 tracing::warn!("{warning}");
-                self.reports.of_set.list_warning.get_or_init(|| warning);
+                *lock(&self.reports.of_set.list_warning) = Some(warning);
             }
             Event::SetCreated { members, was_declared } => self.tell_creation(&members, was_declared),
             Event::MissingState(at) => log_missing_state(at),

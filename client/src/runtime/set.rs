@@ -32,6 +32,7 @@ use crate::runtime::shared_lease::SharedLease;
 use crate::runtime::watchdog::Watchdog;
 use crate::runtime::{exit, forgetting};
 use crate::status::{EndpointState, EndpointStatus};
+use crate::system::sync::lock;
 
 /// A set's endpoints and leases, and the way to its engine. Its driver ends after the last handle and the last lease are dropped.
 pub(crate) struct Set {
@@ -347,10 +348,8 @@ impl Set {
 
     pub(crate) fn warnings(&self) -> Vec<String> {
         let SetCounters { creation_warning, list_warning, job_warning, .. } = &*self.counters;
-        [creation_warning, list_warning, job_warning]
-            .into_iter()
-            .filter_map(|warning| warning.get().cloned())
-            .collect()
+        let of_list = lock(list_warning).clone();
+        [creation_warning.get().cloned(), of_list, job_warning.get().cloned()].into_iter().flatten().collect()
     }
 
     /// The endpoints in certain states, with their states as reasons.

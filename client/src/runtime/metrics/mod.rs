@@ -9,8 +9,8 @@ mod histogram;
 mod text;
 mod view;
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 
 use leasehold_proto::engine::Refusal;
 use leasehold_proto::{AttemptFailure, Engine, LossReason};
@@ -107,7 +107,7 @@ pub(crate) struct SetCounters {
     /// How many of the latest attempts in a row have found too few votes.
     pub(super) missed_quorums: AtomicU64,
     /// The first warning of listed endpoints that are no members.
-    pub(super) list_warning: OnceLock<String>,
+    pub(super) list_warning: Mutex<Option<String>>,
     /// The first warning that this client has created a set.
     pub(super) creation_warning: OnceLock<String>,
     /// The first warning of a job's start without a copy.
@@ -134,7 +134,7 @@ impl SetCounters {
             majority: AtomicU64::new(endpoints as u64 / 2 + 1),
             is_denied: AtomicBool::default(),
             missed_quorums: AtomicU64::default(),
-            list_warning: OnceLock::new(),
+            list_warning: Mutex::new(None),
             creation_warning: OnceLock::new(),
             job_warning: OnceLock::new(),
         }
