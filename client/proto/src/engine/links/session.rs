@@ -136,8 +136,11 @@ impl Session {
             return unreachable(trouble);
         }
         match (&self.failure, &self.connection, &self.next_step) {
+            // The failure was on the last connection, so the reason why there is none is newer.
+            (None | Some((SessionState::Unreachable(_), _)), Connection::Down(trouble), _) => {
+                unreachable(trouble)
+            }
             (Some((state, _)), ..) => state.clone(),
-            (None, Connection::Down(trouble), _) => unreachable(trouble),
             (None, _, NextStep::Blocked(_, MembershipError::Unknown)) => SessionState::Connecting,
             (None, _, NextStep::Blocked(_, error)) => SessionState::Blocked(membership.explain(error)),
             // It is only being asked again.

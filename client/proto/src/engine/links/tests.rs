@@ -65,6 +65,19 @@ fn a_look_that_travelled_with_the_login_counts_from_when_it_was_sent() {
 }
 
 #[test]
+fn a_server_that_dies_while_it_loads_its_data_is_not_said_to_be_loading() {
+    let mut cx = dialling();
+    let endpoint = cx.links.quorum().ids().next().unwrap();
+    cx.links.handle_connection(T0, &cx.timing, endpoint, Connection::Up { epoch: 1 });
+    let call = cx.links.poll_call(T0, &Wanting(true)).unwrap();
+    cx.links.handle_join(T0, endpoint, call.id, Err(CallError::Unknown("LOADING".into())));
+    let state = |cx: &Context| cx.links.links[0].session().state(&cx.links.common.membership).to_string();
+    assert!(state(&cx).contains("LOADING"));
+    disconnect(&mut cx, &Connection::Down("refused".into()));
+    assert!(state(&cx).contains("refused"), "{}", state(&cx));
+}
+
+#[test]
 fn only_releases_are_kept_for_an_endpoint_that_is_down() {
     let mut cx = connected();
     disconnect(&mut cx, &Connection::Down("refused".into()));
