@@ -14,6 +14,8 @@ use crate::endpoints::Endpoints;
 /// The first pause between checks, and the longest. A server that can catch up needs only a moment.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// A restarted server catches up within this time, so the length of its quarantine would mislead.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// Arguments of `leasehold doctor`.
 #[derive(Debug, Args)]
@@ -41,7 +43,9 @@ pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, AdminError> {
         if diagnosis.is_voting() || args.wait.is_none_or(|wait| begun.elapsed() >= wait) {
             break diagnosis.complete().await;
         }
-        tell(diagnosis.findings(), &mut told);
+        if begun.elapsed() >= QUIET {
+            tell(diagnosis.findings(), &mut told);
+        }
         tokio::time::sleep(pause).await;
         pause = PAUSE_MAX.min(pause * 2);
     };

@@ -53,6 +53,11 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, AdminError> {
     if status.is_cut && status.leases.first().is_some_and(|lease| lease.standing == LeaseStanding::Free) {
         tell_missed_slots();
     }
+    // `KEYS` has more wildcards, so people may take such a name for a pattern.
+    if args.name.as_ref().is_some_and(|name| name.contains(['?', '['])) && !status.leases.iter().any(is_held)
+    {
+        log!("only * is a wildcard: ? and [ stand for themselves");
+    }
     if args.json {
         print_json(&format!("{:#}", in_json(&status)));
     } else {
@@ -135,8 +140,14 @@ fn print_lease(lease: &LeaseReport) {
     say!("{}: {}", lease.name, standing(lease));
     print_run(lease, print_line);
     if let Some(skip) = lease.skip {
-        let job = if lease.last_run.is_some() { "" } else { "if this is a scheduled job: " };
-        say!("  skipped      {job}{skip}, unless it has --on-unknown run; its last start is unknown");
+        let (job, start) = if lease.last_run.is_some() {
+            ("", "a later")
+        } else {
+            ("if this is a scheduled job: ", "its last")
+        };
+        say!(
+            "  skipped      {job}{skip}, unless it has --on-unknown run; the servers may have forgotten {start} start"
+        );
     }
     if matches!(lease.standing, LeaseStanding::Free | LeaseStanding::Unknown) {
         return;

@@ -37,7 +37,10 @@ fn a_pattern_selects_held_leases() {
         .lacks("report")
         .lacks("more");
     shell.fails("revoke account:* --reason test").has("no pattern");
-    shell.ok("status order:*").has("no such lease is held");
+    shell.ok("status order:*").has("no such lease is held").lacks("wildcard");
+    for pattern in ["account:?", "account:[12]*"] {
+        shell.ok(&format!("status {pattern}")).has("only * is a wildcard");
+    }
     assert_eq!(listed(&shell, "*:1"), ("account:1 report:1".to_owned(), false));
     assert_eq!(listed(&shell, "order:*"), (String::new(), false));
 }

@@ -205,7 +205,7 @@ impl Membership {
         let replace = Action::Replace { old: Arc::clone(&member.address), new: "NEW_URL".to_owned() };
         silence.with_advice(remedy![
             remedy,
-            ". If it is gone for good, start an empty server with the same users and configuration at NEW_URL, and ",
+            ". If it is gone for good, keep it off, start an empty server with the same users and configuration at NEW_URL, and ",
             replace
         ])
     }
