@@ -93,7 +93,9 @@ impl<'a> Staircase<'a> {
                 format!("{lock} sustains none of these rates. Try a lower --rate.")
             }
             None => {
-                format!("{lock} is {UNDECIDED}: the search found no rate at which two of three runs passed.")
+                format!(
+                    "{lock} is {UNDECIDED}: the search settled on no rate at which two of three runs passed."
+                )
             }
             Some(per_s) => {
                 let is_marked =
