@@ -207,5 +207,5 @@ fn turns_end_even_if_a_lock_passes_no_rate_or_every_rate() {
 fn a_search_that_is_still_falling_names_no_rate() {
     // The host slows down almost as fast as the search falls, so no rate passes twice.
     let (text, has_answer) = by_turns(|lock, run| [9_000.0 * 0.97_f64.powf(run as f64), 900.0][lock]);
-    assert!(!has_answer && text.contains("leasehold is undecided: the search found no rate"), "{text}");
+    assert!(!has_answer && text.contains("leasehold is undecided: the search settled on no rate"), "{text}");
 }
