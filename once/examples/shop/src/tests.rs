@@ -65,6 +65,17 @@ impl World {
         pay(State(self.shop.clone()), Json(read(order, &own))).await.map(|Json(paid)| paid)
     }
 
+    /// Pays as a customer should if the shop's own reconciler may be working on the order.
+    async fn insist(&self, own: Value) -> Result<String, RunError> {
+        for _ in 0..20 {
+            match self.pay(own.clone()).await {
+                Err(RunError::InProgress { retry_after, .. }) => tokio::time::sleep(retry_after).await,
+                answer => return answer,
+            }
+        }
+        panic!("the order stays in progress")
+    }
+
     async fn refund(&self, order: &str) -> Result<String, RunError> {
         let whole = json!({ "id": order, "order": order, "cents": 990, "mail": "a@b.example" });
         refund(State(self.shop.clone()), Json(read(whole, &json!({})))).await.map(|Json(refunded)| refunded)
@@ -106,7 +117,7 @@ async fn a_charge_that_the_bank_has_forgotten_is_left_to_a_person() {
     world.sql("UPDATE leasehold_once SET created_at_ms = created_at_ms - 86400000, due_at_ms = 0").await;
     world.bank.forgotten.store(1, Ordering::Relaxed);
     world.bank.is_broken.store(false, Ordering::Relaxed);
-    let unknown = world.pay(json!({})).await.unwrap_err();
+    let unknown = world.insist(json!({})).await.unwrap_err();
     assert!(unknown.to_string().contains("older than"), "{unknown}");
     assert_eq!(world.bank.done().len(), 1);
 }
