@@ -30,8 +30,8 @@ pub const LIBRARY: &str = concat!(
     include_str!("common.lua"),
     block!("addresses.lua": Members),
     block!("notes.lua":
-        vote_tally, job_tally, new_notes, shard_of, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share,
-        sweep_notes, page_of),
+        vote_tally, job_tally, new_notes, shard_of, assume_shard, note_on, left_ms_of, count_notes, set_note, drop_note,
+        sweep_share, sweep_notes, page_of),
     block!("budget.lua": queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues,
         has_room_for_jobs, collect_garbage),
     block!("record.lua":

@@ -1,5 +1,5 @@
 -- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes page_of
--- luacheck: globals shard_of count_notes
+-- luacheck: globals shard_of assume_shard count_notes
 -- luacheck: read globals byte min now_us
 --
 -- Notes are texts by key, in this library's memory. Each has an end, in microseconds of this server's clock, and exists until that has passed.
@@ -39,6 +39,11 @@ function shard_of(notes, key)
     hashed_key, hash = key, (high % 39 - 9) * 16 + low % 39 - 8
   end
   return notes.texts[hash], notes.ends[hash]
+end
+
+-- Saves the hash of the key that comes next. Its shard must be the first byte of its SHA-1, plus 1.
+function assume_shard(key, shard)
+  hashed_key, hash = key, shard
 end
 
 -- Returns the text and the end of a note, or nothing if there is none.

@@ -1,6 +1,6 @@
 -- luacheck: globals functions space spaces has_voted
--- luacheck: read globals call read_clock read_text match gmatch sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
--- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes Entries Members
+-- luacheck: read globals call read_clock read_text find match sub max now_us LIBRARY_VERSION QUARANTINE_MS_MIN inspect new_space
+-- luacheck: read globals forget_spaces is_for_failovers outlasting_ms set_note count_notes assume_shard Entries Members
 --
 -- Another version of this library starts without memory, which causes a quarantine. To hand the memory over, in one transaction:
 --   MULTI; FCALL lh_depart 0 SPACE NONCE; FUNCTION LOAD REPLACE ...; FCALL lh_arrive 0 SPACE NONCE; EXEC
@@ -42,31 +42,48 @@ local function take_notes(notes, arriving)
   count_notes(notes, arriving.len, arriving.key_bytes, arriving.until_us)
 end
 
--- Calls `visit` with the database, the key, the end and the text of each note of library 16.
-local function each_old_note(notes, visit)
-  for _, shard in pairs(notes and notes.shards or {}) do
-    for name, note in pairs(shard) do
-      local database, key = match(name, '^(%d+) (.*)$')
-      visit(database or '0', key or name, note[1], note[2])
+-- Library 16 names a note by its key, after the number of the database and a blank unless that is 0. Returns where copies belong, by
+-- the start of such names.
+local function places_of_copies()
+  local places = {}
+  for _, of in pairs(spaces) do
+    local function add(start, notes, new_start)
+      start = of.database == '0' and start or of.database .. ' ' .. start
+      places[start] = {notes = notes, start = new_start, is_renamed = start ~= new_start}
     end
+    add(of.lock, of.locks, of.lock)
+    add(of.grace, of.graces, of.lock)
+    add(of.revoked, of.revocations, '')
+    add(of.last_start, of.jobs, of.last_start)
   end
+  return places
 end
 
--- Takes a copy that library 16 has made on a cache. Namespaces and names both have colons, so any colon may end the namespace.
-local function take_copy(database, key, end_us, text)
-  for colon in gmatch(text and key or '', '():') do
-    local of, kind, name = spaces[sub(key, 1, colon - 1) .. '@' .. database], match(key, '^(%a+):(.*)$', colon + 1)
-    if of and kind == 'lock' then set_note(of.locks, key, text, end_us) end
-    if of and kind == 'grace' then set_note(of.graces, of.lock .. name, text, end_us) end
-    if of and kind == 'revoked' then set_note(of.revocations, name, text, end_us) end
-    if of and kind == 'started' then set_note(of.jobs, key, text, end_us) end
+-- Takes the copies that library 16 has made on a cache. The server renews no lease meanwhile, so this uses no pattern, and
+-- hashes no key again: both libraries choose the same shard.
+local function take_copies(copies)
+  local places = places_of_copies()
+  for digits, shard in pairs(copies.shards) do
+    local number = copies.is_spread and tonumber(digits, 16) + 1
+    for name, note in pairs(shard) do
+      if number then assume_shard(name, number) end
+      -- Namespaces and names both have colons, so any colon may end the start.
+      local colon = note[2] and find(name, ':', 1, true)
+      while colon do
+        local to = places[sub(name, 1, colon)]
+        if to then set_note(to.notes, to.is_renamed and to.start .. sub(name, colon + 1) or name, note[2], note[1]) end
+        colon = find(name, ':', colon + 1, true)
+      end
+    end
   end
 end
 
 -- Completes a space of library 16. What that had no copy of is in keys: see old_keys.lua.
 local function take_old_space(state, has_copies)
   space.expected = {}
-  each_old_note(state.expected, function(_, key, end_us) space.expected[key] = end_us end)
+  for _, shard in pairs(state.expected and state.expected.shards or {}) do
+    for name, note in pairs(shard) do space.expected[match(name, '^%d+ (.*)$') or name] = note[1] end
+  end
   for fence, text in pairs(state.counters) do space.tokens.counters[tonumber(match(fence, '%d+$'))] = tonumber(text) end
   space.tokens.floor = tonumber(state.old_counter or 0)
   space.locks.until_us, space.graces.until_us = state.locks_until_us, state.grace_until_us
@@ -114,7 +131,9 @@ function functions.lh_arrive(arguments)
     end
     spaces[name], count = space, count + 1
   end
-  each_old_note(arriving.copies, take_copy)
-  each_old_note(arriving.job_copies, take_copy)
+  if arriving.copies then
+    take_copies(arriving.copies)
+    take_copies(arriving.job_copies)
+  end
   return count
 end

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use futures::future::try_join_all;
+use futures::future::{join_all, try_join_all};
 use leasehold::internal::admin::{self, AdminError, LeaseStanding};
 use leasehold::memory::{MemoryEndpoints, MemoryServer};
-use leasehold::{AcquireError, Client, ClientBuilder, LossReason, RenewError};
+use leasehold::{AcquireError, Client, ClientBuilder, LossReason, RenewError, Renewal};
 use leasehold_proto::server::library::LIBRARY_VERSION;
 use leasehold_proto::wire::BatchReply;
 use leasehold_proto::{Action, JoinRequest, LeaseName, Operation, OwnerId, Reply};
@@ -78,6 +78,37 @@ async fn an_upgrade_under_a_held_lease_keeps_it_when_its_lock_is_evicted() {
     servers.servers().iter().for_each(|server| server.evict_all().unwrap());
     assert!(new.lease("job").try_acquire().await.unwrap_err().is_held());
     held.renew().await.unwrap();
+}
+
+/// So many locks are spread over shards in both libraries.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_upgrade_gives_each_copy_to_its_own_namespace_and_database() {
+    let server = Server::start(ServerOptions::default().cache()).unwrap();
+    let (mut spaces, mut held) = (Vec::new(), Vec::new());
+    for (database, namespace, count) in [(0, "lh", 1_600), (3, "lh", 1_700), (0, "shop:eu", 5)] {
+        let builder = Client::builder().endpoints([format!("{}/{database}", server.url())]);
+        let builder = builder.namespace(format!("{namespace}@{database}"));
+        let builder =
+            builder.connect_timeout(Duration::from_secs(10)).request_timeout(common::REQUEST_TIMEOUT);
+        let old = builder.clone().function_library(library::last_release());
+        admin::declare_new(old.clone()).await.unwrap();
+        let old = common::connect(old).await;
+        // A renewal would bring a lost lock back.
+        let lease =
+            |number| old.lease(format!("a:{number}")).ttl(Duration::from_secs(30)).renewal(Renewal::Manual);
+        held.extend(try_join_all((0..count).map(|number| lease(number).acquire())).await.unwrap());
+        spaces.push((builder, count));
+    }
+    common::connect(spaces[0].0.clone()).await;
+    server.ask("FLUSHALL").unwrap();
+    for (builder, count) in spaces {
+        let new = common::connect(builder).await;
+        let answers =
+            join_all((0..=count).map(|number| new.lease(format!("a:{number}")).try_acquire())).await;
+        let (free, taken) = answers.split_last().unwrap();
+        assert!(free.is_ok(), "{free:?}");
+        assert!(taken.iter().all(|answer| answer.as_ref().is_err_and(AcquireError::is_held)));
+    }
 }
 
 #[tokio::test(start_paused = true)]
