@@ -821,7 +821,7 @@ end
 function Entries.begin_copying()
   local cursors = {}
   for at, id in ipairs(Members.ids()) do cursors[at] = id == space.id and Entries.LAST_CURSOR or 0 end
-  space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, wait_until_us = 0, doubt_us = 0} or nil
+  space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, ask_us = 0, wait_until_us = 0, doubt_us = 0} or nil
   space.copying_until_us = space.lack and now_us + Entries.LATE_US or 0
 end
 
@@ -1018,7 +1018,7 @@ local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us
 local function set_back(of, step_us)
   for _, field in ipairs(DEADLINES) do of[field] = max(0, of[field] - step_us) end
   for at, until_us in ipairs(of.roster and of.roster.outlasted_us or {}) do of.roster.outlasted_us[at] = max(0, until_us - step_us) end
-  if of.lack then of.lack.turn_us = of.lack.turn_us - step_us end
+  if of.lack then of.lack.turn_us, of.lack.ask_us = of.lack.turn_us - step_us, max(0, of.lack.ask_us - step_us) end
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us
@@ -2397,12 +2397,15 @@ do -- catch_up.lua
 -- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
 --   cursors         the next page of each member
 --   turn_us         when another client may carry pages
+--   ask_us          when the last client that was refused the turn asks again
 --   wait_until_us   the end of the others' quarantines, which cover what they have forgotten themselves
 --   doubt_us        since when all of them have had every record of a job
 --
 -- A copy is an ordinary lock. If another owner has the lock, the copy takes the place of the grace lock: see locks.lua.
 
 local TURN_US = 200000  -- how long a client may carry pages alone, without progress
+-- Refused clients ask again so far apart, and after at most so long. Otherwise a thousand of them would crowd out the pages.
+local ASK_APART_US, ASK_WAIT_US_MAX = 5000, 3000000
 local LOCK, REVOCATION, START = byte('lvj', 1, 3)
 
 local has_turn = false -- whether the current call has got the turn
@@ -2417,7 +2420,12 @@ local function give_turn()
 end
 
 function take_turn()
-  if may_copy() and now_us >= space.lack.turn_us then give_turn() end
+  local lack = space.lack
+  if may_copy() and now_us >= lack.turn_us then
+    give_turn()
+  elseif lack then
+    lack.ask_us = min(max(lack.ask_us + ASK_APART_US, lack.turn_us, now_us), now_us + ASK_WAIT_US_MAX)
+  end
 end
 
 -- Returns whether there was room.
@@ -2507,7 +2515,8 @@ function lack_text()
   local lack, is_callers = space.lack, has_turn
   has_turn = false
   if not lack then return '' end
-  return format('%d %s', is_callers and 0 or max(math.ceil((lack.turn_us - now_us) / 1000), 1), concat(lack.cursors, ','))
+  local ask_ms = math.ceil((max(lack.turn_us, lack.ask_us) - now_us) / 1000)
+  return format('%d %s', is_callers and 0 or max(ask_ms, 1), concat(lack.cursors, ','))
 end
 end
 

@@ -6,12 +6,15 @@
 -- Clients carry the pages. This process keeps the cursors, so any client can go on when another has stopped. `space.lack` has:
 --   cursors         the next page of each member
 --   turn_us         when another client may carry pages
+--   ask_us          when the last client that was refused the turn asks again
 --   wait_until_us   the end of the others' quarantines, which cover what they have forgotten themselves
 --   doubt_us        since when all of them have had every record of a job
 --
 -- A copy is an ordinary lock. If another owner has the lock, the copy takes the place of the grace lock: see locks.lua.
 
 local TURN_US = 200000  -- how long a client may carry pages alone, without progress
+-- Refused clients ask again so far apart, and after at most so long. Otherwise a thousand of them would crowd out the pages.
+local ASK_APART_US, ASK_WAIT_US_MAX = 5000, 3000000
 local LOCK, REVOCATION, START = byte('lvj', 1, 3)
 
 local has_turn = false -- whether the current call has got the turn
@@ -26,7 +29,12 @@ local function give_turn()
 end
 
 function take_turn()
-  if may_copy() and now_us >= space.lack.turn_us then give_turn() end
+  local lack = space.lack
+  if may_copy() and now_us >= lack.turn_us then
+    give_turn()
+  elseif lack then
+    lack.ask_us = min(max(lack.ask_us + ASK_APART_US, lack.turn_us, now_us), now_us + ASK_WAIT_US_MAX)
+  end
 end
 
 -- Returns whether there was room.
@@ -116,5 +124,6 @@ function lack_text()
   local lack, is_callers = space.lack, has_turn
   has_turn = false
   if not lack then return '' end
-  return format('%d %s', is_callers and 0 or max(math.ceil((lack.turn_us - now_us) / 1000), 1), concat(lack.cursors, ','))
+  local ask_ms = math.ceil((max(lack.turn_us, lack.ask_us) - now_us) / 1000)
+  return format('%d %s', is_callers and 0 or max(ask_ms, 1), concat(lack.cursors, ','))
 end

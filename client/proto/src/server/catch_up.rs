@@ -10,6 +10,9 @@ use crate::wire::lock_record::Lock;
 
 /// How long a client may carry pages alone, without progress.
 const TURN_US: u64 = 200_000;
+/// Refused clients ask again so far apart, and after at most so long.
+const ASK_APART_US: u64 = 5_000;
+const ASK_WAIT_US_MAX: u64 = 3_000_000;
 
 /// What a process has still to copy.
 #[derive(Clone, Debug)]
@@ -18,6 +21,8 @@ pub(super) struct Copying {
     cursors: Vec<u32>,
     /// When another client may carry pages.
     pub(super) turn_us: u64,
+    /// When the last client that was refused the turn asks again.
+    pub(super) ask_us: u64,
     /// The end of the others' quarantines, which cover what they have forgotten themselves.
     wait_until_us: u64,
     /// Since when all of them have had every record of a job.
@@ -26,12 +31,13 @@ pub(super) struct Copying {
 
 impl Copying {
     pub(super) const fn new(cursors: Vec<u32>, turn_us: u64) -> Self {
-        Self { cursors, turn_us, wait_until_us: 0, doubt_us: 0 }
+        Self { cursors, turn_us, ask_us: 0, wait_until_us: 0, doubt_us: 0 }
     }
 
     /// The state in a reply, to a caller that has the turn or not.
     pub(super) fn lack(&self, has_turn: bool, now_us: u64) -> Lack {
-        let turn_ms = if has_turn { 0 } else { self.turn_us.saturating_sub(now_us).div_ceil(1_000).max(1) };
+        let ask_ms = self.turn_us.max(self.ask_us).saturating_sub(now_us).div_ceil(1_000);
+        let turn_ms = if has_turn { 0 } else { ask_ms.max(1) };
         Lack { turn_ms, cursors: self.cursors.clone() }
     }
 }
@@ -54,6 +60,9 @@ impl Batch<'_> {
         let is_free = self.copying().is_some_and(|lack| now_us >= lack.turn_us);
         if is_free {
             self.give_turn();
+        } else if let Some(lack) = &mut self.admission.lack {
+            lack.ask_us =
+                (lack.ask_us + ASK_APART_US).max(lack.turn_us).clamp(now_us, now_us + ASK_WAIT_US_MAX);
         }
         is_free
     }

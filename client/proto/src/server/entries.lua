@@ -43,7 +43,7 @@ end
 function Entries.begin_copying()
   local cursors = {}
   for at, id in ipairs(Members.ids()) do cursors[at] = id == space.id and Entries.LAST_CURSOR or 0 end
-  space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, wait_until_us = 0, doubt_us = 0} or nil
+  space.lack = cursors[2] and {cursors = cursors, turn_us = now_us + SETTLING_US, ask_us = 0, wait_until_us = 0, doubt_us = 0} or nil
   space.copying_until_us = space.lack and now_us + Entries.LATE_US or 0
 end
 

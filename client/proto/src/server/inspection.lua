@@ -62,7 +62,7 @@ local DEADLINES = {'quarantine_until_us', 'firm_until_us', 'doubt_us', 'voted_us
 local function set_back(of, step_us)
   for _, field in ipairs(DEADLINES) do of[field] = max(0, of[field] - step_us) end
   for at, until_us in ipairs(of.roster and of.roster.outlasted_us or {}) do of.roster.outlasted_us[at] = max(0, until_us - step_us) end
-  if of.lack then of.lack.turn_us = of.lack.turn_us - step_us end
+  if of.lack then of.lack.turn_us, of.lack.ask_us = of.lack.turn_us - step_us, max(0, of.lack.ask_us - step_us) end
   for _, peer in pairs(of.peers) do
     for _, field in ipairs({'next_us', 'claimed_us', 'objected_us'}) do
       peer[field] = peer[field] and peer[field] - step_us

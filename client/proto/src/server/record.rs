@@ -111,7 +111,7 @@ impl AdmissionRecord {
             &mut self.copying_until_us,
         ];
         let outlasted = self.roster.iter_mut().flat_map(|own| &mut own.outlasted_us);
-        let turn = self.lack.as_mut().map(|lack| &mut lack.turn_us);
+        let turn = self.lack.iter_mut().flat_map(|lack| [&mut lack.turn_us, &mut lack.ask_us]);
         for time_us in deadlines.into_iter().chain(outlasted).chain(turn) {
             *time_us = time_us.saturating_sub(step_us);
         }

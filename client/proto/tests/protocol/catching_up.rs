@@ -236,5 +236,20 @@ fn only_one_client_at_a_time_has_the_turn() {
         set.now_ms += after_ms;
         set.join(0, &JoinRequest::TakeTurn).lack.unwrap().turn_ms
     };
-    assert_eq!([0, 100, 0, 199, 1].map(&mut turn_ms), [100, 0, 200, 1, 0]);
+    assert_eq!([0, 100, 0, 199, 1].map(&mut turn_ms), [100, 0, 200, 6, 0]);
+}
+
+#[test]
+fn a_crowd_that_is_refused_the_turn_comes_back_one_by_one_and_delays_no_takeover() {
+    let mut set = ordinary();
+    set.reboot(0);
+    set.admit();
+    set.now_ms += 100;
+    let waits_ms =
+        Vec::from_iter((0..1_000).map(|_| set.join(0, &JoinRequest::TakeTurn).lack.unwrap().turn_ms));
+    let expected_ms = std::iter::once(0).chain((200..).step_by(5).map(|ms: u64| ms.min(3_000)));
+    assert_eq!(waits_ms, Vec::from_iter(expected_ms.take(1_000)));
+    // The carrier has stopped.
+    set.now_ms += 200;
+    assert_eq!(set.join(0, &JoinRequest::TakeTurn).lack.unwrap().turn_ms, 0);
 }
