@@ -188,14 +188,15 @@ impl Attempt {
     }
 
     /// Whether the attempt is queued, and found the lock free elsewhere. The holder lacks it there, or another waiter has
-    /// the rest.
+    /// the rest. A lock from before the last roster is in the way too: it would block the others until it expires.
     ///
     /// The attempt must then be cancelled. A release of that lock alone could run after a later grant to the same
     /// owner. Another attempt can take over the caller's places first.
     #[must_use]
     pub fn is_in_the_way(&self) -> bool {
+        let has_stray_lock = |votes: Votes| votes.has_asked_for_yes || votes.has_sealed_lock;
         matches!(self.phase, Phase::Voting(Wait::Successor))
-            || self.is_queued() && self.votes().has_asked_for_yes
+            || self.is_queued() && has_stray_lock(self.votes())
     }
 
     /// Whether missing replies had their full timeout. If not, the other replies decided the attempt earlier.
@@ -445,6 +446,7 @@ impl Attempt {
             votes.reported += u32::from(is_report(reply));
             votes.has_seen_holder |= matches!(reply, Reply::Held { .. } | Reply::Waiting { .. });
             votes.was_handed_over |= answered.handed_over;
+            votes.has_sealed_lock |= reply.is_sealed();
             match reply {
                 Reply::Granted { .. } => {
                     votes.yes.insert(endpoint);

@@ -28,6 +28,8 @@ pub(super) struct Votes {
     pub(super) yes: EndpointSet,
     /// Whether one of them did so because it was asked, rather than by a hand-over.
     pub(super) has_asked_for_yes: bool,
+    /// Whether an endpoint has a lock of the attempt that no longer counts.
+    pub(super) has_sealed_lock: bool,
     /// The number of endpoints where the attempt is queued, and notifications reach the client.
     pub(super) places: u32,
     /// The number of other endpoints where somebody else has the lock, or the key holds something else.

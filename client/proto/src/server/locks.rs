@@ -2,13 +2,11 @@
 
 use super::batch::{Batch, Target};
 use super::tokens::{PROPOSAL_SLACK_US, TOKEN_END};
-use crate::wire::operation::Reply;
+use crate::wire::operation::{Reply, SEALED};
 use crate::{FencingToken, OwnerId};
 
 /// The owner of a grace lock that stands for the copies of several.
 pub(super) const SEVERAL: OwnerId = OwnerId::new(0);
-/// Why the token of a lock from before the last roster is not settled.
-pub(crate) const SEALED: &str = "a member has got a new process since this lock was set";
 const DISPUTED: &str = "it has copied the lock of another owner from another member";
 
 /// Who holds a lock or a grace lock.

@@ -93,5 +93,4 @@ mod waiters;
 mod write;
 
 pub(crate) use entries::SETTLING_US;
-pub(crate) use locks::SEALED;
 pub(crate) use store::OTHER_VOTER;

@@ -214,7 +214,15 @@ pub enum Vote {
     Unknown,
 }
 
+/// Why the token of a lock from before the last roster is not settled.
+pub(crate) const SEALED: &str = "a member has got a new process since this lock was set";
+
 impl Reply {
+    /// Whether the owner has the lock, but from before the last roster, so that it can never become a lease.
+    pub(crate) fn is_sealed(&self) -> bool {
+        matches!(self, Self::Refused(reason) if **reason == *SEALED)
+    }
+
     /// Whether the endpoint sent this reply. Otherwise the client made it up, because none came.
     #[must_use]
     pub const fn is_answer(&self) -> bool {

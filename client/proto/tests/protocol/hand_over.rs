@@ -237,6 +237,21 @@ fn a_waiter_with_one_lock_and_a_majority_of_places_is_in_the_way_until_it_is_can
 }
 
 #[test]
+fn a_waiter_whose_lock_is_from_before_the_last_roster_is_in_the_way() {
+    for (reason, is_in_the_way) in
+        [("a member has got a new process since this lock was set", true), ("FULL", false)]
+    {
+        let mut waiter = Played::queued();
+        waiter.refresh(560, 156);
+        waiter.answer(561, 0, Reply::Refused(reason.into()));
+        waiter.answer(561, 1, waiting());
+        waiter.answer(561, 2, waiting());
+        assert!(waiter.machine.is_queued());
+        assert_eq!(waiter.machine.is_in_the_way(), is_in_the_way, "{reason}");
+    }
+}
+
+#[test]
 fn who_has_a_part_of_the_lock_does_not_wait_long_for_an_endpoint_that_hangs() {
     let mut waiter = Played::waiter(set([0, 1, 2]));
     waiter.answer(1, 0, granted(5));

@@ -14,7 +14,7 @@ use crate::engine::timing;
 use crate::fence::OwnerId;
 use crate::name::LeaseName;
 use crate::quorum::{EndpointId, EndpointSet, Quorum};
-use crate::server::{OTHER_VOTER, SEALED};
+use crate::server::OTHER_VOTER;
 use crate::time::{Moment, NS_PER_MS};
 use crate::wire::operation::Reply;
 
@@ -468,7 +468,7 @@ impl Caller {
 
 /// Whether a vote was lost only because the roster changed during the attempt. The next attempt has the new roster.
 fn is_from_before_roster(reply: &Reply) -> bool {
-    *reply == Reply::Contradicted || matches!(reply, Reply::Refused(reason) if **reason == *SEALED)
+    *reply == Reply::Contradicted || reply.is_sealed()
 }
 
 /// Whether the endpoint's voter text changed again while the request was repeated.
