@@ -147,6 +147,22 @@ fn an_abandoned_move_ends_when_it_is_repeated_as_advised() {
     assert_eq!(outcome.violations, []);
 }
 
+/// On slow links, the operator's move succeeds only after two minutes, and its quarantine follows.
+#[test]
+fn a_move_that_ends_late_is_followed_by_grants() {
+    let outcome = simulate(&Plan::draw(20_270_110_000_005_323), Options { trace: true, mutation: None });
+    assert!(outcome.trace.matches("operator: command").count() > 50, "this seed draws another plan");
+    assert_eq!(outcome.violations, []);
+}
+
+/// Four servers hand a busy name to four waiters, just before the fifth gets a new process.
+#[test]
+fn waiters_give_back_the_locks_that_a_new_roster_has_sealed() {
+    let outcome = simulate(&Plan::draw(20_270_110_000_007_537), Options { trace: true, mutation: None });
+    assert!(outcome.trace.contains("since this lock was set"), "this seed draws another plan");
+    assert_eq!(outcome.violations, []);
+}
+
 /// A move unites two sets of one, and reaches the one that was in use first.
 #[test]
 fn the_last_of_several_sets_to_be_moved_grants_nothing_meanwhile() {

@@ -388,9 +388,9 @@ impl World<'_> {
             return;
         };
         let is_early = !self.majority_votes() || self.now < self.operator.changed_at.plus_ms(QUIET_MS);
-        if *asked != AcquireOutcome::Granted && is_early && self.probes_put_off < self.hosts.len() {
+        if *asked != AcquireOutcome::Granted && is_early && self.probes_put_off <= self.hosts.len() {
             // An operator needed long to repair the set. Or this request has just revealed an old step of a clock.
-            // Wait for the resulting quarantine.
+            // Wait for the resulting quarantine: once for each host, and once more for a repair that ends late.
             self.probes_put_off += 1;
             self.meet(Situation::QuietPhaseTooShort);
             self.queue.plan(self.now.plus_ms(QUIET_MS), Event::Calm(CalmStage::Probe { turn }));
