@@ -46,8 +46,8 @@ use crate::worker::pacer::release;
 /// How often a worker reports its measurements.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const REPORT_TIMES: u32 = 16;
-/// How often a worker looks which endpoints vote.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often a worker looks which endpoints vote. A server that catches up votes again after about 100 ms.
+const LOOK_EVERY: Duration = Duration::from_millis(20);
 
 /// The process that `loadgen run` starts. Its standard input is the link to the coordinator.
 pub fn main(threads: NonZero<usize>) -> io::Result<()> {

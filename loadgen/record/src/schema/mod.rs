@@ -198,6 +198,7 @@ pub struct Server {
     /// How long it did not answer.
     pub no_answer_ms: u64,
     /// How long it answered, but did not vote, as in a quarantine. Only leasehold's endpoints tell this.
+    /// It is what one node saw, which may connect again only after the server has caught up.
     pub no_vote_ms: u64,
     /// The first hundred of these periods.
     pub outages: Vec<Outage>,

@@ -48,11 +48,12 @@ fn a_server_that_dies_unplanned_is_reported() {
 #[test]
 #[ignore = "trial: make trials"]
 fn a_restarted_server_does_not_answer_and_then_does_not_vote() {
-    let kill = r#"fault = [{ kind = "kill-endpoint", endpoints = [1], data = "discard", start = "1s", length = "1s" }]"#;
+    // One server alone may catch up before the node that watches it has connected again.
+    let kill = r#"fault = [{ kind = "kill-endpoint", endpoints = [1, 2], data = "discard", start = "1s", length = "1s" }]"#;
     let run = run_scenario(kill, "--duration 5s");
     let server = &run.json["servers"][1];
     let (no_answer_ms, no_vote_ms) = (count(&server["no_answer_ms"]), count(&server["no_vote_ms"]));
-    assert!((500..3_500).contains(&no_answer_ms) && (1..=3_100).contains(&no_vote_ms), "{server}");
+    assert!((500..3_500).contains(&no_answer_ms) && (500..=3_100).contains(&no_vote_ms), "{server}");
     assert!(server["outages"].to_string().contains("quarantine"), "{server}");
     assert_eq!(run.json["servers"][0]["no_vote_ms"], 0);
 }
