@@ -105,8 +105,10 @@ fn containers_that_restart_empty_give_set_nx_two_holders_and_leasehold_none() {
 #[ignore = "trial: make trials"]
 fn the_loss_of_one_container_gives_plain_redis_two_holders_and_stops_it() {
     let Some(engine) = Engine::or_skip() else { return };
-    // The holds are the scenario's own. A short wait only ends the run sooner.
-    let run = engine.run("--scenario server-crash --lock redis-plain --nodes 8 --duration 10s --wait 3s");
+    // On a busy machine, a container's restart takes seconds, and the leases must outlast it. With more names, as
+    // few are busy as in the scenario. A short wait only ends the run sooner.
+    let load = "--nodes 8 --hold 10s --keys 5000 --ttl 14s --duration 20s --wait 3s";
+    let run = engine.run(&format!("--scenario server-crash --lock redis-plain {load}"));
     assert!(run.seen("exclusion_violations") > 0, "{}", run.json["faults_off_plan"]);
     assert!(count(&run.json["granted"]) * 10 < count(&run.json["attempted"]) * 8, "{}", run.json["failed"]);
 }

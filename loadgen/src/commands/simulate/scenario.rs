@@ -307,6 +307,11 @@ mod tests {
             let mut scenario = builtin.scenario().unwrap();
             // Use a tenth of the load, because the faults already take most of the test's time.
             scenario.load.rate_per_s /= 10.0;
+            // Without faults, one second is like the next, and a build without optimisation needs 1 ms for each lease.
+            if scenario.faults.is_empty() {
+                let enough = Duration::from_secs_f64(5_000.0 / scenario.load.rate_per_s);
+                scenario.load.duration = scenario.load.duration.min(enough);
+            }
             let simulated = SimulatedScenario::new(scenario).unwrap_or_else(|error| panic!("{error}"));
             let report = Swarm {
                 first: 1,
