@@ -159,9 +159,9 @@ function Members.readdress(member, generation, address)
 end
 end
 
-local vote_tally, job_tally, new_notes, shard_of, assume_shard, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share, sweep_notes, page_of
+local vote_tally, job_tally, new_notes, shard_of, assume_shard, note_on, left_ms_of, count_notes, set_note, drop_note, sweep_share, sweep_notes, visit_page
 do -- notes.lua
--- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes page_of
+-- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes visit_page
 -- luacheck: globals shard_of assume_shard count_notes
 -- luacheck: read globals byte min now_us
 --
@@ -298,18 +298,20 @@ function sweep_notes(notes, share, latest_us)
   end
 end
 
--- Returns the keys of the notes in whole shards, from the cursor until about len_max were read, and the next cursor. The first cursor is
--- 0, and so is the one after the last page. A note that exists during all calls is on exactly one page.
-function page_of(notes, cursor, len_max)
-  local keys, read = {}, 0
+-- Calls visit(key, text, end_us) for the notes in whole shards, from the cursor until about len_max were read. Returns the next cursor,
+-- and how many it has read. The first cursor is 0, and so is the one after the last page. A note that exists during all calls is on
+-- exactly one page.
+function visit_page(notes, cursor, len_max, visit)
+  local read = 0
   while notes.ends[cursor + 1] and read < len_max do
     cursor = cursor + 1
+    local texts = notes.texts[cursor]
     for key, end_us in pairs(notes.ends[cursor]) do
-      if now_us <= end_us then keys[#keys + 1] = key end
+      if now_us <= end_us then visit(key, texts[key], end_us) end
       read = read + 1
     end
   end
-  return keys, notes.ends[cursor + 1] and cursor or 0
+  return notes.ends[cursor + 1] and cursor or 0, read
 end
 end
 
@@ -2328,13 +2330,16 @@ end
 local read_page
 do -- pages.lua
 -- luacheck: globals read_page space
--- luacheck: read globals call read_text sub floor max now_us note_on left_ms_of page_of lost_jobs_us token_of may_lock_all OldClients
+-- luacheck: read globals call read_text sub floor max now_us left_ms_of visit_page lost_jobs_us token_of may_lock_all OldClients
 --
--- Lists all that this member answers for, so that a new process can copy it: see catch_up.lua. A page has three fields for each note:
---   lNAME  OWNER:TOKEN  MS    a lock, or a grace lock, whose token is 0
---   vOWNER REASON       MS    a revocation
---   jNAME  TEXT         MS    a job's last start
---   rNAME  TEXT         MS    its last run
+-- Lists all that this member answers for, so that a new process can copy it: see catch_up.lua. A page has four fields for each note:
+--   l LOCK   OWNER:TOKEN  MS    a lock, or a grace lock, whose token is 0
+--   v OWNER  REASON       MS    a revocation
+--   j NAME   TEXT         MS    a job's last start
+--   r NAME   TEXT         MS    its last run
+--
+-- LOCK is the whole key, because each string that Lua builds costs more than all else here. In a cluster, the members' keys begin
+-- differently, so the client exchanges that beginning.
 --
 -- It leaves out the locks that were granted after the roster's last change. Those count with no predecessor, and most end so soon that
 -- their releases would not reach the new process.
@@ -2342,44 +2347,39 @@ do -- pages.lua
 local PAGE_LEN = 400 -- a page ends with the shard in which it has read this many notes
 local KIND_STEP = 1000 -- a cursor is a shard, plus this for each earlier kind of notes
 
-local page
+local page, filled
 
-local function add(name, text, left_ms)
-  local len = #page
-  page[len + 1], page[len + 2], page[len + 3] = name, text, left_ms
+local function add(kind, name, text, left_ms)
+  page[filled + 1], page[filled + 2], page[filled + 3], page[filled + 4], filled = kind, name, text, left_ms, filled + 4
 end
 
 local KINDS = {
-  {'locks', function(lock, held, left_ms)
-    if token_of(held) <= space.tokens.sealed then add('l' .. sub(lock, #space.lock + 1), held, left_ms) end
+  {'locks', function(lock, held, end_us)
+    if token_of(held) <= space.tokens.sealed then add('l', lock, held, left_ms_of(end_us)) end
   end},
-  {'graces', function(lock, owner, left_ms) add('l' .. sub(lock, #space.lock + 1), owner .. ':0', left_ms) end},
-  {'revocations', function(owner, reason, left_ms) add('v' .. owner, reason, left_ms) end},
-  {'jobs', function(key, text, left_ms)
+  {'graces', function(lock, owner, end_us) add('l', lock, owner .. ':0', left_ms_of(end_us)) end},
+  {'revocations', function(owner, reason, end_us) add('v', owner, reason, left_ms_of(end_us)) end},
+  {'jobs', function(key, text, end_us)
     local name = sub(key, #space.last_start + 1)
-    add('j' .. name, text, left_ms)
+    add('j', name, text, left_ms_of(end_us))
     local run = read_text(space.last_run .. name)
-    if run then add('r' .. name, run, max(call('PTTL', space.last_run .. name), 0)) end
+    if run then add('r', name, run, max(call('PTTL', space.last_run .. name), 0)) end
   end},
 }
 
--- Returns {'page', next cursor, sealed token, ms since its memory has every record of a job, notes...}, or nil if this process serves no page.
+-- Returns {'page', next cursor, sealed token, ms since its memory has every record of a job, length of a LOCK before the name, notes...},
+-- or nil if this process serves no page.
 function read_page(cursor)
   local roster = space.roster
   if not (roster and roster.is_confirmed and may_lock_all(space)) or now_us < space.unmarked_until_us then return nil end
   OldClients.shut_out()
-  page = {'page', 0, space.tokens.sealed, floor((now_us - max(lost_jobs_us(), space.uncopied_job_us)) / 1000)}
-  local kind, shard, read = floor(cursor / KIND_STEP) + 1, cursor % KIND_STEP, 0
-  while KINDS[kind] do
-    local notes = space[KINDS[kind][1]]
-    local keys
-    keys, shard = page_of(notes, shard, PAGE_LEN - read)
-    for _, key in ipairs(keys) do
-      local text, end_us = note_on(notes, key)
-      KINDS[kind][2](key, text, left_ms_of(end_us))
-    end
-    read, kind = read + #keys, shard == 0 and kind + 1 or kind
-    if shard > 0 or read >= PAGE_LEN then break end
+  page = {'page', 0, space.tokens.sealed, floor((now_us - max(lost_jobs_us(), space.uncopied_job_us)) / 1000), #space.lock}
+  filled = #page
+  local kind, shard, room = floor(cursor / KIND_STEP) + 1, cursor % KIND_STEP, PAGE_LEN
+  while KINDS[kind] and room > 0 do
+    local read
+    shard, read = visit_page(space[KINDS[kind][1]], shard, room, KINDS[kind][2])
+    kind, room = shard == 0 and kind + 1 or kind, room - read
   end
   local done = page
   done[2], page = (kind - 1) * KIND_STEP + shard, nil
@@ -2390,7 +2390,7 @@ end
 local take_turn, write_page, lack_text
 do -- catch_up.lua
 -- luacheck: globals take_turn write_page lack_text space has_voted
--- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
+-- luacheck: read globals call sub gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
 -- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job Entries OldClients
 --
 -- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
@@ -2406,7 +2406,7 @@ do -- catch_up.lua
 local TURN_US = 200000  -- how long a client may carry pages alone, without progress
 -- Refused clients ask again so far apart, and after at most so long. Otherwise a thousand of them would crowd out the pages.
 local ASK_APART_US, ASK_WAIT_US_MAX = 5000, 3000000
-local LOCK, REVOCATION, START = byte('lvj', 1, 3)
+local LOCK, REVOCATION, START = 'l', 'v', 'j'
 
 local has_turn = false -- whether the current call has got the turn
 
@@ -2430,9 +2430,10 @@ end
 
 -- Returns whether there was room.
 local function copy_lock(lock, holder, end_us)
+  local held, held_us = note_on(space.locks, lock)
+  if held == holder and end_us <= held_us then return true end -- most locks come from several members
   local owner = sub(holder, 1, 32)
   if note_on(space.released, owner) then return true end
-  local held, held_us = note_on(space.locks, lock)
   if held and is_owned(held, owner) then
     if end_us > held_us then set_note(space.locks, lock, held, end_us) end
     return true
@@ -2463,18 +2464,17 @@ local function is_newer(text, left_ms, own, own_ms)
 end
 
 -- Returns whether there was room.
-local function copy_note(name, text, left_ms)
-  local kind, rest = byte(name), sub(name, 2)
+local function copy_note(kind, name, text, left_ms)
   has_voted[space.name] = true -- its set has
   -- The added millisecond makes up for the rounding of both clocks.
-  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
+  if kind == LOCK then return copy_lock(name, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
   if kind == REVOCATION then
-    set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
+    set_note(space.revocations, name, text, now_us + (left_ms + 1) * 1000)
   elseif kind == START then
-    local key = space.last_start .. rest
+    local key = space.last_start .. name
     if is_newer(text, left_ms, read_job(key)) then write_job(key, text, left_ms) end
-  elseif left_ms > max(call('PTTL', space.last_run .. rest), 0) then
-    call('SET', space.last_run .. rest, text, 'PX', format('%.0f', left_ms))
+  elseif left_ms > max(call('PTTL', space.last_run .. name), 0) then
+    call('SET', space.last_run .. name, text, 'PX', format('%.0f', left_ms))
   end
   return true
 end
@@ -2499,8 +2499,8 @@ function write_page(arguments)
   if not from or tonumber(cursor) == Entries.LAST_CURSOR then return end
   OldClients.shut_out()
   raise_floor(tonumber(sealed))
-  for at = 12, #arguments - 2, 3 do
-    if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
+  for at = 12, #arguments - 3, 4 do
+    if not copy_note(arguments[at], arguments[at + 1], arguments[at + 2], arguments[at + 3] + 0) then return end
   end
   for process in gmatch(barred, '%x+') do Entries.bar(process) end
   -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.
@@ -2822,7 +2822,8 @@ local function join(arguments)
   local page
   if request == write_page then write_page(arguments) else page = request(unpack(arguments, 3)) end
   local reply = describe(exact_us)
-  for _, field in ipairs(page or {}) do reply[#reply + 1] = field end
+  local len = #reply
+  for at, field in ipairs(page or {}) do reply[len + at] = field end
   return reply
 end
 
@@ -2878,7 +2879,7 @@ end
 
 do -- show.lua
 -- luacheck: globals functions space
--- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of page_of old_key client_of count_waiters
+-- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of visit_page old_key client_of count_waiters
 --
 -- Functions that only read, for operators.
 
@@ -2935,11 +2936,10 @@ function functions.lh_copies(arguments)
   check_read(prefix) -- a list without the names that this user may not read would pass for complete
   for kind, notes in pairs({[space.lock] = space.locks, [space.grace] = space.graces, [space.last_start] = space.jobs}) do
     if find(prefix, kind, 1, true) == 1 then
-      local page, cursor = page_of(notes, tonumber(arguments[2]), PAGE_LEN)
-      for _, stored in ipairs(page) do
+      local cursor = visit_page(notes, tonumber(arguments[2]), PAGE_LEN, function(stored)
         local key = notes == space.graces and kind .. sub(stored, #space.lock + 1) or stored
         if find(key, prefix, 1, true) == 1 then keys[#keys + 1] = key end
-      end
+      end)
       return {tostring(cursor), keys}
     end
   end

@@ -145,7 +145,8 @@ impl RedisEndpoint {
     }
 
     async fn try_join(&self, request: &JoinRequest, timeout_ms: u32) -> Result<Joined, CallError> {
-        let reply = self.call_function("lh_join", &Arguments::encode_join(request), timeout_ms).await;
+        let reply =
+            self.call_function("lh_join", &Arguments::encode_join(&self.space, request), timeout_ms).await;
         let reply = reply.map_err(|error| match error {
             CallError::Unfit(trouble)
                 if trouble.kind == Kind::ClusterNode && self.dialer.address.lookup.is_none() =>

@@ -41,7 +41,7 @@ pub fn call(server: &Server, function: &str, rest: &[&str]) -> Result<servers::R
 
 /// Sends a request to join a set.
 pub fn join(server: &Server, request: &JoinRequest) -> Result<JoinReply, String> {
-    let arguments = Arguments::encode_join(request);
+    let arguments = Arguments::encode_join(&space(), request);
     let reply = call(server, "lh_join", &with(&[SPACE], &arguments))?;
     let mut fields = fields(&reply);
     if fields[1] == Field::Int(16) {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use leasehold::{Client, ClientBuilder, EndpointState, admin};
-use leasehold_test_servers::{Proxy, RedisServers, Server};
+use leasehold_test_servers::{Proxy, RedisServers, Reply, Server};
 
 use crate::support::{self, PATIENCE, TTL, builder, command, probe, replica_of, start_cluster};
 use crate::{common, library};
@@ -78,6 +78,34 @@ async fn the_probe_passes_on_all_nodes_of_a_cluster_except_while_their_member_do
     let client = builder.connect().await.unwrap();
     client.wait_until_all_vote(PATIENCE + TTL).await.unwrap();
     common::eventually("all are ready again", || failing() == 0).await;
+}
+
+/// Runs one operation in the words of `batch.lua` on the member of a cluster's node, and returns its code.
+fn run_on(node: &Server, operation: &str) -> Option<i64> {
+    let fields = |function, words: &[&str]| match library::call(node, function, words) {
+        Ok(Reply::Array(fields)) => fields,
+        other => panic!("{function}: {other:?}"),
+    };
+    let space = fields("lh_spaces", &["lh"])[0].to_string();
+    let voter = format!("{}+", fields("lh_join", &[&space, "look"])[2]);
+    fields("lh_run", &Vec::from_iter([&*space, &voter].into_iter().chain(operation.split(' '))))[1].integer()
+}
+
+/// No holder restores this lock, so only its copy can refuse the rival.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow: make test-failovers"]
+async fn a_copy_refuses_a_rival_though_the_keys_of_a_cluster_differ_by_member() {
+    let (granted, held) = (Some(1), Some(3));
+    let cluster = start_cluster(3, false, 0);
+    let builder = builder([cluster.url()]).max_ttl(TTL_MAX);
+    admin::declare_new(builder.clone()).await.unwrap();
+    let [new, source, _] = cluster.nodes() else { unreachable!() };
+    assert_eq!(run_on(source, &format!("a job {:032x} 1 7 30000", 1)), granted);
+
+    library::load(new);
+    let client = builder.connect().await.unwrap();
+    client.wait_until_all_vote(PATIENCE).await.unwrap();
+    assert_eq!(run_on(new, &format!("a job {:032x} 1 7 30000", 2)), held);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,5 +1,5 @@
 -- luacheck: globals take_turn write_page lack_text space has_voted
--- luacheck: read globals call sub byte gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
+-- luacheck: read globals call sub gmatch concat format min max now_us note_on set_note why_full write_record may_lock_all
 -- luacheck: read globals SEVERAL is_owned raise_floor read_job write_job Entries OldClients
 --
 -- A new process copies all that the other members answer for (pages.lua), and then need not wait for the leases of its predecessors.
@@ -15,7 +15,7 @@
 local TURN_US = 200000  -- how long a client may carry pages alone, without progress
 -- Refused clients ask again so far apart, and after at most so long. Otherwise a thousand of them would crowd out the pages.
 local ASK_APART_US, ASK_WAIT_US_MAX = 5000, 3000000
-local LOCK, REVOCATION, START = byte('lvj', 1, 3)
+local LOCK, REVOCATION, START = 'l', 'v', 'j'
 
 local has_turn = false -- whether the current call has got the turn
 
@@ -39,9 +39,10 @@ end
 
 -- Returns whether there was room.
 local function copy_lock(lock, holder, end_us)
+  local held, held_us = note_on(space.locks, lock)
+  if held == holder and end_us <= held_us then return true end -- most locks come from several members
   local owner = sub(holder, 1, 32)
   if note_on(space.released, owner) then return true end
-  local held, held_us = note_on(space.locks, lock)
   if held and is_owned(held, owner) then
     if end_us > held_us then set_note(space.locks, lock, held, end_us) end
     return true
@@ -72,18 +73,17 @@ local function is_newer(text, left_ms, own, own_ms)
 end
 
 -- Returns whether there was room.
-local function copy_note(name, text, left_ms)
-  local kind, rest = byte(name), sub(name, 2)
+local function copy_note(kind, name, text, left_ms)
   has_voted[space.name] = true -- its set has
   -- The added millisecond makes up for the rounding of both clocks.
-  if kind == LOCK then return copy_lock(space.lock .. rest, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
+  if kind == LOCK then return copy_lock(name, text, now_us + min(left_ms + 1, space.ttl_ms) * 1000) end
   if kind == REVOCATION then
-    set_note(space.revocations, rest, text, now_us + (left_ms + 1) * 1000)
+    set_note(space.revocations, name, text, now_us + (left_ms + 1) * 1000)
   elseif kind == START then
-    local key = space.last_start .. rest
+    local key = space.last_start .. name
     if is_newer(text, left_ms, read_job(key)) then write_job(key, text, left_ms) end
-  elseif left_ms > max(call('PTTL', space.last_run .. rest), 0) then
-    call('SET', space.last_run .. rest, text, 'PX', format('%.0f', left_ms))
+  elseif left_ms > max(call('PTTL', space.last_run .. name), 0) then
+    call('SET', space.last_run .. name, text, 'PX', format('%.0f', left_ms))
   end
   return true
 end
@@ -108,8 +108,8 @@ function write_page(arguments)
   if not from or tonumber(cursor) == Entries.LAST_CURSOR then return end
   OldClients.shut_out()
   raise_floor(tonumber(sealed))
-  for at = 12, #arguments - 2, 3 do
-    if not copy_note(arguments[at], arguments[at + 1], tonumber(arguments[at + 2])) then return end
+  for at = 12, #arguments - 3, 4 do
+    if not copy_note(arguments[at], arguments[at + 1], arguments[at + 2], arguments[at + 3] + 0) then return end
   end
   for process in gmatch(barred, '%x+') do Entries.bar(process) end
   -- Each page counts: the source may catch up itself meanwhile, with locks that its earlier pages lack.

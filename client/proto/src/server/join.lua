@@ -253,7 +253,8 @@ local function join(arguments)
   local page
   if request == write_page then write_page(arguments) else page = request(unpack(arguments, 3)) end
   local reply = describe(exact_us)
-  for _, field in ipairs(page or {}) do reply[#reply + 1] = field end
+  local len = #reply
+  for at, field in ipairs(page or {}) do reply[len + at] = field end
   return reply
 end
 

@@ -31,7 +31,7 @@ pub const LIBRARY: &str = concat!(
     block!("addresses.lua": Members),
     block!("notes.lua":
         vote_tally, job_tally, new_notes, shard_of, assume_shard, note_on, left_ms_of, count_notes, set_note, drop_note,
-        sweep_share, sweep_notes, page_of),
+        sweep_share, sweep_notes, visit_page),
     block!("budget.lua": queue_bytes, set_budget, why_full, has_room_for_batch, has_room_for_queues,
         has_room_for_jobs, collect_garbage),
     block!("record.lua":

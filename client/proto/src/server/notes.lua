@@ -1,4 +1,4 @@
--- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes page_of
+-- luacheck: globals vote_tally job_tally new_notes note_on set_note drop_note left_ms_of sweep_share sweep_notes visit_page
 -- luacheck: globals shard_of assume_shard count_notes
 -- luacheck: read globals byte min now_us
 --
@@ -135,16 +135,18 @@ function sweep_notes(notes, share, latest_us)
   end
 end
 
--- Returns the keys of the notes in whole shards, from the cursor until about len_max were read, and the next cursor. The first cursor is
--- 0, and so is the one after the last page. A note that exists during all calls is on exactly one page.
-function page_of(notes, cursor, len_max)
-  local keys, read = {}, 0
+-- Calls visit(key, text, end_us) for the notes in whole shards, from the cursor until about len_max were read. Returns the next cursor,
+-- and how many it has read. The first cursor is 0, and so is the one after the last page. A note that exists during all calls is on
+-- exactly one page.
+function visit_page(notes, cursor, len_max, visit)
+  local read = 0
   while notes.ends[cursor + 1] and read < len_max do
     cursor = cursor + 1
+    local texts = notes.texts[cursor]
     for key, end_us in pairs(notes.ends[cursor]) do
-      if now_us <= end_us then keys[#keys + 1] = key end
+      if now_us <= end_us then visit(key, texts[key], end_us) end
       read = read + 1
     end
   end
-  return keys, notes.ends[cursor + 1] and cursor or 0
+  return notes.ends[cursor + 1] and cursor or 0, read
 end

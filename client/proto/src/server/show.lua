@@ -1,5 +1,5 @@
 -- luacheck: globals functions space
--- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of page_of old_key client_of count_waiters
+-- luacheck: read globals call read_clock read_text find sub now_us spaces new_space note_on left_ms_of visit_page old_key client_of count_waiters
 --
 -- Functions that only read, for operators.
 
@@ -56,11 +56,10 @@ function functions.lh_copies(arguments)
   check_read(prefix) -- a list without the names that this user may not read would pass for complete
   for kind, notes in pairs({[space.lock] = space.locks, [space.grace] = space.graces, [space.last_start] = space.jobs}) do
     if find(prefix, kind, 1, true) == 1 then
-      local page, cursor = page_of(notes, tonumber(arguments[2]), PAGE_LEN)
-      for _, stored in ipairs(page) do
+      local cursor = visit_page(notes, tonumber(arguments[2]), PAGE_LEN, function(stored)
         local key = notes == space.graces and kind .. sub(stored, #space.lock + 1) or stored
         if find(key, prefix, 1, true) == 1 then keys[#keys + 1] = key end
-      end
+      end)
       return {tostring(cursor), keys}
     end
   end

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use super::operation::{Action, Operation};
 use super::space::Space;
 use crate::membership::join::{Encoded, JoinRequest, MemberId, SetRecord};
-use crate::membership::page::{CarriedPage, Note};
+use crate::membership::page::{CarriedPage, Note, NoteKind};
 use crate::membership::roster::Confirmation;
 use crate::name::LeaseName;
 use crate::server::library::LIBRARY_VERSION;
@@ -101,9 +101,9 @@ impl Arguments {
         Function::Acquire
     }
 
-    /// The arguments of a request to join, without the space.
+    /// The arguments of a request to join, after the space's name.
     #[must_use]
-    pub fn encode_join(request: &JoinRequest) -> Self {
+    pub fn encode_join(space: &Space, request: &JoinRequest) -> Self {
         let mut arguments = Self::default();
         match request {
             JoinRequest::Look | JoinRequest::Recall => {
@@ -161,7 +161,7 @@ impl Arguments {
             }
             JoinRequest::TakeTurn => arguments.push(b"turn"),
             JoinRequest::ReadPage { cursor } => arguments.push_words([&"read", cursor]),
-            JoinRequest::WritePage(page) => arguments.push_page(page),
+            JoinRequest::WritePage(page) => arguments.push_page(space, page),
             JoinRequest::Loaded { process } => arguments.push_words([&"loaded", process]),
             JoinRequest::DeclareNew => arguments.push(b"new"),
             JoinRequest::Withdraw => arguments.push(b"withdraw"),
@@ -279,14 +279,18 @@ impl Arguments {
         }
     }
 
-    fn push_page(&mut self, carried: &CarriedPage) {
+    fn push_page(&mut self, space: &Space, carried: &CarriedPage) {
         let CarriedPage { source, entries, cursor, asked_us, wait_ms, barred, page } = carried;
         let entries = Vec::from_iter(entries.iter().map(ToString::to_string)).join(",");
         let barred = Vec::from_iter(barred.iter().map(ToString::to_string)).join(",");
         self.push_words([&"write", source, &entries, cursor, asked_us, wait_ms, &barred]);
         self.push_words([&page.next, &page.sealed, &page.complete_ms]);
+        let lock_prefix = space.lock_prefix();
         for Note { kind, name, text, left_ms } in &page.notes {
-            self.add(&[*kind as u8]);
+            self.push(&[*kind as u8]);
+            if *kind == NoteKind::Lock {
+                self.add(lock_prefix.as_bytes());
+            }
             self.push(name.as_bytes());
             self.push(text.as_bytes());
             self.push_numbers([*left_ms]);

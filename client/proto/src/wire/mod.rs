@@ -211,18 +211,18 @@ fn decode_page<'a>(mut fields: impl Iterator<Item = Field<'a>>) -> Result<Option
     }
     let (next, sealed, complete_ms) =
         (narrow(fields.next())?, unsigned(fields.next())?, integer(fields.next())?);
+    let lock_prefix_len = narrow(fields.next())? as usize;
     let mut notes = Vec::new();
     while let Some(first) = fields.next() {
-        let (Field::Text([letter, name @ ..]), Some(Field::Text(text))) = (first, fields.next()) else {
+        let (Field::Text(&[letter]), Some(Field::Text(name)), Some(Field::Text(text))) =
+            (first, fields.next(), fields.next())
+        else {
             return Err(WireError);
         };
+        let kind = NoteKind::of(letter).ok_or(WireError)?;
+        let name = name.get(if kind == NoteKind::Lock { lock_prefix_len } else { 0 }..).ok_or(WireError)?;
         let [name, text] = [name, text].map(|bytes| String::from_utf8_lossy(bytes).into_owned());
-        notes.push(Note {
-            kind: NoteKind::of(*letter).ok_or(WireError)?,
-            name,
-            text,
-            left_ms: unsigned(fields.next())?,
-        });
+        notes.push(Note { kind, name, text, left_ms: unsigned(fields.next())? });
     }
     Ok(Some(Box::new(Page { next, sealed, complete_ms, notes })))
 }

@@ -377,8 +377,13 @@ fn an_endpoint_says_to_which_set_it_belongs_and_whether_it_votes() {
     assert_eq!((reply.has_counted, reply.other_database), (true, None));
     // A later library may put further fields before a page.
     let page = [Owned::Int(7), Owned::text("page"), Owned::Int(1), Owned::Int(2), Owned::Int(-3)];
-    let page = decode(&Vec::from_iter(joined().into_iter().chain(page))).unwrap().page.unwrap();
-    assert_eq!((page.next, page.sealed, page.complete_ms), (1, 2, -3));
+    let with_lock = |key| {
+        let lock = [Owned::Int(8), Owned::text("l"), Owned::text(key), Owned::text("a:1"), Owned::Int(5)];
+        decode(&Vec::from_iter(joined().into_iter().chain(page.clone()).chain(lock)))
+    };
+    assert_eq!(with_lock("lh:"), Err(WireError));
+    let page = with_lock("lh:lock:job").unwrap().page.unwrap();
+    assert_eq!((page.next, page.sealed, page.complete_ms, &*page.notes[0].name), (1, 2, -3, "job"));
 
     let mut blank = joined();
     blank[2] = Owned::text("");
